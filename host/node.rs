@@ -31,7 +31,7 @@ use crate::job::Workload;
 use crate::key::{KeyError, Keyring, Signer};
 use crate::models::Models;
 use crate::modules::{
-    self, CompiledCode, LaterCompiler, Modules, ModulesError, Recompile, StoredModules,
+    self, CompiledCode, LaterCompiler, Modules, ModulesError, ProofParts, Recompile, StoredModules,
 };
 use crate::prices::{PriceService, SharedBoard};
 use crate::queue::TaskStoreError;
@@ -39,6 +39,7 @@ use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, Sandbox, SandboxError, THIS_PROGRAM};
 use crate::slices::batch::AssetStores;
+use crate::slices::defaults::RunDefaults;
 use crate::slices::handlers::HandlerStore;
 use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError, if_exists};
@@ -120,9 +121,15 @@ pub enum NodeError {
 impl Node {
     /// Returns what runs the batches of the node's owner.
     pub fn batch_runner(&self) -> BatchRunner {
-        let defaults = Arc::new(self.config.run_defaults());
+        let defaults = Arc::new(self.run_defaults());
         let stores = AssetStores(vec![self.models.clone(), self.runtimes.clone()]);
         BatchRunner::of_owner(self.runner.clone(), Arc::new(stores), defaults)
+    }
+
+    fn run_defaults(&self) -> RunDefaults {
+        let parts = self.runner.modules().parts();
+        let earlier_workloads = parts.map(ProofParts::earlier_workloads).unwrap_or_default();
+        RunDefaults { earlier_workloads, ..self.config.run_defaults() }
     }
 
     /// Returns what the routes of slices need.
@@ -223,6 +230,7 @@ impl LockedDataDir {
             Compiler::child(THIS_PROGRAM, sandbox.settings_digest()).with_threads(threads);
         let reserve = Reserve::new(directory.disks(), config.store.reserve_bytes);
         let stored = directory.modules(&config).with_reserve(reserve.clone());
+        let stored = stored.with_earlier_workloads(directory.proof_parts());
         let models = Arc::new(directory.models(&config).with_reserve(reserve.clone()));
         let code = CompiledCode::new(directory.cache(), cache_key, config.modules.code_bytes_max);
         let snapshots = Arc::new(code.for_snapshots());
@@ -288,7 +296,7 @@ impl LockedDataDir {
         // The results of other machines are audited one at a time.
         let auditors = cluster_jobs.min(1) as u32;
         let node = self.open(config, capacity, recompile, Some(proofs), auditors)?;
-        let defaults = node.config.run_defaults();
+        let defaults = node.run_defaults();
         let timeout_of = move |workload: &Workload| {
             Duration::from_millis(defaults.allowance(workload).timeout_ms)
         };

@@ -146,6 +146,11 @@ pub fn built_in(digest: &Digest) -> Option<&'static BuiltInModule> {
     BUILT_IN.into_iter().find(|module| module.digest() == *digest)
 }
 
+/// Returns the built-in module that has replaced this module of an earlier release.
+pub fn successor_of(digest: &Digest) -> Option<&'static BuiltInModule> {
+    built_in_named(workload_name(digest)?).filter(|module| module.digest() != *digest)
+}
+
 /// Returns the built-in module with this name or alias.
 pub fn built_in_named(name: &str) -> Option<&'static BuiltInModule> {
     BUILT_IN.into_iter().find(|module| [module.name, module.released_name].contains(&name))

@@ -1,6 +1,8 @@
 //! Limits of a run whose caller sets none: those of the config, and more for the modules that come
 //! with this program.
 
+use std::collections::BTreeSet;
+
 use toml::de::DeTable;
 
 use super::Config;
@@ -36,6 +38,7 @@ impl Config {
             slice_bytes_max: self.compute.slice_bytes_max,
             of_strangers: Allowance { limits, timeout_ms },
             of_built_in: self.of_built_in.unwrap_or(AMPLE),
+            earlier_workloads: BTreeSet::new(),
             policy: Policy { placement, ..Policy::default() },
             policies: policies.collect(),
         }

@@ -1,5 +1,7 @@
 //! `PriceList`: the rates of a seller, and the charge that follows from them and a proof.
 
+use std::collections::HashSet;
+
 use compute_base::digest::Digest;
 use compute_base::key::NodeKey;
 use compute_base::time::system_clock;
@@ -18,6 +20,9 @@ const VALID_MS: u64 = 24 * 60 * 60 * 1_000;
 
 /// The lane of all work that no other lane matches.
 pub const DEFAULT_LANE: &str = "default";
+
+/// Limit on lanes, at which a price list fits into one record of the ledger.
+pub const LANES_MAX: usize = 100;
 
 const GAS_PER_PRICE: u128 = 1_000_000_000;
 const BYTES_PER_PRICE: u128 = 1 << 30;
@@ -130,6 +135,25 @@ impl PriceList {
         Digest::in_domain(CONTEXT, &json(self))
     }
 
+    /// Gives an earlier version of a module the same lanes, unless it has its own.
+    #[doc(hidden)]
+    pub fn copy_lanes(&mut self, module: Digest, earlier: Digest) {
+        for mut lane in self.lanes.clone().into_iter().filter(|it| it.guest.module == module) {
+            lane.guest.module = earlier;
+            if self.lanes.iter().any(|own| own.guest == lane.guest) {
+                continue;
+            }
+            match self.lanes.len() < LANES_MAX {
+                true => self.lanes.push(lane),
+                false => tracing::warn!(
+                    "the lane `{}` does not apply to the earlier workload {earlier}: a price list \
+                    has at most {LANES_MAX} lanes; remove some from `market.prices`",
+                    lane.name
+                ),
+            }
+        }
+    }
+
     /// Returns the rates of a module that runs without a stored model.
     pub fn rates_of_module(&self, module: Digest) -> Rates {
         let guest = LaneGuest { module, weights: None };
@@ -149,7 +173,9 @@ impl PriceList {
 
     /// Returns the name and the rates of each lane, the default one first.
     pub fn rates(&self) -> impl Iterator<Item = (&str, Rates)> {
+        let mut names = HashSet::new();
         let lanes = self.lanes.iter().map(|lane| (&*lane.name, lane.rates));
+        let lanes = lanes.filter(move |(name, _)| names.insert(*name));
         [(DEFAULT_LANE, self.default)].into_iter().chain(lanes)
     }
 

@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::price_list::{DEFAULT_LANE, LaneGuest, PriceList, PricedLane, Rates, UnitPrice};
-
-/// Limit on lanes, at which a price list fits into one record of the ledger.
-const LANES_MAX: usize = 100;
+use super::price_list::{
+    DEFAULT_LANE, LANES_MAX, LaneGuest, PriceList, PricedLane, Rates, UnitPrice,
+};
 
 const UNIT_CHARS_MAX: usize = 16;
 

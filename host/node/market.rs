@@ -7,7 +7,7 @@ use compute_market::{Account, LaneGuest, MarketTerms, PriceSource};
 
 use super::DataDir;
 use crate::config::Config;
-use crate::job::Workload;
+use crate::job::{Workload, successor_of};
 use crate::modules::ModuleKey;
 
 /// Age below which a time of modification may hide a second change, as file systems round it.
@@ -33,6 +33,7 @@ impl DataDir {
     fn price_source(&self, config: Config) -> PriceSource {
         let directory = self.clone();
         let names = ["models/names", "modules/names"].map(|names| self.state().join(names));
+        let earlier_workloads = self.proof_parts().earlier_workloads();
         let mut last = None;
         Box::new(move || {
             let modified = |path: &PathBuf| path.metadata().and_then(|it| it.modified()).ok();
@@ -44,7 +45,11 @@ impl DataDir {
             }
             let is_fresh = |time: &SystemTime| time.elapsed().is_ok_and(|age| age < SETTLED);
             last = (!times.iter().flatten().any(is_fresh)).then(|| (times, Instant::now()));
-            config.market.price_list(|name| directory.lane_guest(&config, name))
+            let mut list = config.market.price_list(|name| directory.lane_guest(&config, name))?;
+            for earlier in &earlier_workloads {
+                list.copy_lanes(successor_of(earlier)?.digest(), *earlier);
+            }
+            Some(list)
         })
     }
 

@@ -219,8 +219,29 @@ impl SellerSession {
         account.is_ok_and(|account| account.held > Money::ZERO)
     }
 
-    /// Sends a job once, after its module and its assets. Returns the body and the stated cost.
+    /// Sends a job, and handles what the remote lacks. Returns the body and the stated cost.
     async fn send(
+        &self,
+        post: JobPost<'_>,
+        headers: HeaderMap,
+    ) -> (anyhow::Result<Bytes>, Option<Money>) {
+        let (mut sent, mut cost) = self.send_once(post, headers.clone()).await;
+        if sent.as_ref().err().and_then(code_of) == Some("no_such_module")
+            && let Some(workload) = built_in(&post.job.expected.module)
+        {
+            (sent, cost) = match self.contents.add_workload(&self.seller, workload).await {
+                Ok(()) => self.send_once(post, headers).await,
+                Err(error) => (Err(error), cost),
+            };
+        }
+        if sent.as_ref().err().and_then(code_of) == Some("no_such_asset") {
+            self.contents.forget().await;
+        }
+        (sent, cost)
+    }
+
+    /// Sends a job once, after its module and its assets.
+    async fn send_once(
         &self,
         JobPost { job, stored, accept, bytes_max }: JobPost<'_>,
         headers: HeaderMap,
@@ -236,19 +257,7 @@ impl SellerSession {
             PolicyWarning::from_headers(response.headers()).iter().for_each(PolicyWarning::print);
             anyhow::Ok(api.bytes(api.accepted(response).await?, bytes_max).await?)
         };
-        let mut sent = send.await;
-        match (sent.as_ref().err().and_then(code_of), built_in(&job.expected.module)) {
-            (Some("no_such_asset"), _) => self.contents.forget().await,
-            (Some("no_such_module"), Some(workload)) => {
-                sent = Err(anyhow::anyhow!(
-                    "the remote `{}` has another version of the workload `{}`; use the same release",
-                    node.name,
-                    workload.name
-                ));
-            }
-            _ => {}
-        }
-        (sent, cost)
+        (send.await, cost)
     }
 
     /// Ends a paid order, with its checked proof if it has got one.

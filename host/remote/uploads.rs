@@ -1,19 +1,22 @@
 use std::collections::HashSet;
 use std::io;
 
+use anyhow::Context as _;
 use axum::body::Body;
 use axum::http::Request;
 use axum::http::header::CONTENT_LENGTH;
 use compute_base::digest::Digest;
 use compute_interface::client::{ApiError, NodeClient};
+use compute_interface::terminal::print_error;
 use compute_sandbox::mapped::{check_unchanged, read_at};
-use compute_slices::job::{Asset, JobSpec, Workload, built_in};
+use compute_slices::job::{Asset, BuiltInModule, JobSpec, Workload, built_in};
 use compute_slices::modules::{ModuleKey, StoredModules};
 use futures_util::stream;
 use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 
 use crate::modules::{self, ShowModule};
+use crate::seller::Seller;
 
 /// Longest asset that is part of each request, because a request of its own would cost more.
 const INLINE_BYTES_MAX: usize = 4 << 10;
@@ -59,6 +62,26 @@ impl RemoteContents {
                 known.insert(asset.digest());
             }
         }
+        Ok(())
+    }
+
+    /// Uploads a built-in workload to a remote of another release. Other jobs wait meanwhile.
+    pub async fn add_workload(
+        &self,
+        Seller { api, node, .. }: &Seller,
+        workload: &BuiltInModule,
+    ) -> anyhow::Result<()> {
+        let mut known = self.0.lock().await;
+        if known.contains(&workload.digest()) {
+            return Ok(());
+        }
+        let (remote, name) = (&node.name, workload.name);
+        let cause = format!("the remote `{remote}` has another version of the workload `{name}`");
+        let added = modules::add(api, block_in_place(|| workload.wasm()), None).await;
+        added.with_context(|| format!("{cause}; use the same release, since the upload failed"))?;
+        let effect = "yours is uploaded, and has the limits and prices of any other module there";
+        print_error("note", &format_args!("{cause}; {effect}"));
+        known.insert(workload.digest());
         Ok(())
     }
 

@@ -1,8 +1,9 @@
 //! Defaults of a run: what it may use, and which machines may run it, if its caller leaves that
 //! open.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::digest::Digest;
 use crate::job::{
     Allowance, Placement, Policy, PolicyChoice, PolicyError, Tenant, Workload, built_in,
 };
@@ -21,6 +22,8 @@ pub struct RunDefaults {
     pub of_strangers: Allowance,
     /// Use of a module that comes with this program.
     pub of_built_in: Allowance,
+    /// Modules that were built in before an upgrade, and keep that allowance.
+    pub earlier_workloads: BTreeSet<Digest>,
     pub policy: Policy,
     /// Policies by the names of tokens.
     pub policies: BTreeMap<String, PolicyChoice>,
@@ -29,9 +32,10 @@ pub struct RunDefaults {
 impl RunDefaults {
     /// Returns what a run of `workload` may use.
     pub fn allowance(&self, workload: &Workload) -> Allowance {
-        match built_in(&workload.digest()) {
-            Some(_) => self.of_built_in,
-            None => self.of_strangers,
+        let module = workload.digest();
+        match built_in(&module).is_some() || self.earlier_workloads.contains(&module) {
+            true => self.of_built_in,
+            false => self.of_strangers,
         }
     }
 

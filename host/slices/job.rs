@@ -43,7 +43,7 @@ pub use compute_built_in::{
 #[doc(hidden)]
 pub use compute_built_in::{
     AUDIO as SOUND, BUILT_IN as INCLUDED, BuiltInModule as IncludedModule, IMAGE as MEDIA,
-    MUX as FILM, built_in as included, built_in_named as included_named,
+    MUX as FILM, built_in as included, built_in_named as included_named, successor_of,
 };
 
 /// Maximum bytes of arguments. Arguments are hashed for each slice, so larger data should be an

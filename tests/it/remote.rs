@@ -10,6 +10,7 @@ mod estimates;
 mod board;
 mod courier;
 mod mcp;
+mod releases;
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;

@@ -13,7 +13,7 @@
 
 mod job_texts;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use self::job_texts::{JobTexts, TEMPORARY, TextQuota};
 use crate::base::private_file;
 use crate::digest::Digest;
-use crate::job::{JobSpec, Tenant, built_in};
+use crate::job::{JobSpec, Tenant, built_in, successor_of};
 use crate::proof::Job;
 use crate::sandbox::{LimitName, SCRIPT_ASSET};
 use crate::storage::Reserve;
@@ -171,6 +171,14 @@ impl ProofParts {
 
     pub fn has_module(&self, digest: &Digest) -> bool {
         self.modules.path(digest).exists()
+    }
+
+    /// Returns the kept modules that earlier releases had as built-in workloads.
+    #[doc(hidden)]
+    pub fn earlier_workloads(&self) -> BTreeSet<Digest> {
+        let files = fs::read_dir(&self.modules.path).into_iter().flatten().flatten();
+        let digests = files.filter_map(|file| file.file_name().to_str()?.parse().ok());
+        digests.filter(|digest| successor_of(digest).is_some()).collect()
     }
 
     /// Returns a module that came with an earlier program, and its compressed bytes.

@@ -10,6 +10,7 @@
 mod record;
 mod error;
 mod files;
+mod earlier;
 mod index;
 mod scan;
 mod list;
@@ -21,6 +22,7 @@ use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
 
+use self::earlier::EarlierWorkloads;
 pub use self::error::StoredError;
 use self::files::{delete, read_up_to, sync, write_whole};
 use self::index::ModuleIndex;
@@ -68,6 +70,7 @@ pub struct StoredModules {
     directory: PathBuf,
     quota: Quota,
     reserve: Option<Reserve>,
+    earlier: Option<EarlierWorkloads>,
     /// `None` until first use, and after a failed write. Locked by each caller that changes the
     /// files.
     index: Mutex<Option<ModuleIndex>>,
@@ -84,7 +87,7 @@ impl StoredModules {
     /// Creates a handle for the modules in `directory`, which is created on first use. No other
     /// process may change it.
     pub const fn new(directory: PathBuf, quota: Quota) -> Self {
-        Self { directory, quota, reserve: None, index: Mutex::new(None) }
+        Self { directory, quota, reserve: None, earlier: None, index: Mutex::new(None) }
     }
 
     pub fn directory(&self) -> &Path {
@@ -196,7 +199,7 @@ impl StoredModules {
     pub fn read(&self, digest: &Digest) -> Result<Vec<u8>, StoredError> {
         match built_in(digest) {
             Some(module) => Ok(module.wasm()),
-            None => self.read_stored(digest),
+            None => self.read_earlier(digest).map_or_else(|| self.read_stored(digest), Ok),
         }
     }
 
@@ -212,6 +215,7 @@ impl StoredModules {
     pub fn bytes_of(&self, digest: &Digest) -> Result<u64, StoredError> {
         match built_in(digest) {
             Some(module) => Ok(module.bytes()),
+            None if self.workload_of(digest).is_some() => Ok(self.read(digest)?.len() as u64),
             None => Ok(self.record(digest)?.bytes),
         }
     }
@@ -238,7 +242,7 @@ impl StoredModules {
             }
         };
         digest
-            .filter(|digest| built_in(digest).is_some() || self.contains(digest))
+            .filter(|digest| self.workload_of(digest).is_some() || self.contains(digest))
             .ok_or_else(|| StoredError::NotFound(key.clone()))
     }
 
@@ -341,7 +345,7 @@ impl StoredModules {
     /// Returns the first name of a stored module, or the released name of a built-in one: programs
     /// read it in lists of runs, in metrics and in the log.
     pub fn name_of(&self, digest: &Digest) -> Result<Option<String>, StoredError> {
-        if let Some(module) = built_in(digest) {
+        if let Some(module) = self.workload_of(digest) {
             return Ok(Some(module.released_name.to_owned()));
         }
         self.read_index(|index| {

@@ -103,7 +103,7 @@ impl ModuleView<'_> {
             ModuleKey::Name(name) => self.hides_name(index, name),
             ModuleKey::Digest(digest) => {
                 index.module(digest).is_some_and(|module| !self.sees(module))
-                    && crate::job::built_in(digest).is_none()
+                    && self.stored.workload_of(digest).is_none()
             }
         }
     }

@@ -1,0 +1,83 @@
+//! A buyer and a seller whose releases have different modules for a built-in workload.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use compute_host::job::{AMPLE, IMAGE};
+use compute_host::proof::SliceProof;
+
+use super::relay::refusal;
+use super::{Trade, charging};
+use crate::support::{Message, root};
+
+/// The smallest released workload, which is now `mux`.
+const FILM: &str = "b11b77690fc6fc8faa5c9a493336027d08044b288bc406bedd0494c6c4077df6";
+
+fn run_film(trade: &Trade) -> Message {
+    let secret = String::from_utf8(trade.read("studio.token")).unwrap();
+    let bearer = format!("Bearer {}", secret.trim());
+    let headers = [("authorization", &*bearer), ("accept", "application/json")];
+    trade.node.request(&format!("POST /v1/slices?module={FILM}"), &headers, b"")
+}
+
+#[test]
+fn an_upgraded_seller_runs_its_earlier_workload_on_the_same_terms() {
+    let mut trade = Trade::new(&(charging("1") + "mux = { run = '7' }\n"));
+    trade.deposit();
+    assert_eq!(run_film(&trade).json()["code"], "no_such_module");
+
+    let gzip = fs::read(root().join("tests/releases/37d1d10b/film.wasm.gz")).unwrap();
+    let kept = trade.node.here.file(format!("node-data/state/parts/modules/{FILM}"), gzip);
+    fs::set_permissions(kept, Permissions::from_mode(0o600)).unwrap();
+    trade.node = trade.node.restart();
+
+    let mut ran = run_film(&trade).json();
+    ran.as_object_mut().unwrap().remove("log");
+    let proof = SliceProof::from_json(ran.to_string().as_bytes()).unwrap();
+    assert_eq!(proof.job().module.to_string(), FILM);
+    assert_eq!(proof.job().limits.memory_bytes, AMPLE.limits.memory_bytes);
+    assert_eq!(trade.used(), "7".parse().unwrap());
+}
+
+/// Returns a buyer with two photos, and a seller.
+fn with_photos() -> Trade {
+    let trade = Trade::new("");
+    let photo = fs::read(root().join("examples/images/lake.jpg")).unwrap();
+    for name in ["photos/a.jpg", "photos/b.jpg"] {
+        trade.buyer.file(name, &photo);
+    }
+    trade
+}
+
+const CONVERT: [&str; 5] = ["convert", "photos", "--to=png 4", "--out=out", "--on=studio"];
+
+#[test]
+fn a_buyer_uploads_a_workload_that_the_seller_lacks() {
+    let trade = with_photos();
+    let is_uploaded = AtomicBool::new(false);
+    let relay = trade.relay(move |request, answer| {
+        if request.starts_with("POST /v1/modules") {
+            is_uploaded.store(true, Ordering::Relaxed);
+        }
+        let is_known = is_uploaded.load(Ordering::Relaxed) || !request.starts_with("POST");
+        if is_known { answer } else { refusal("no_such_module", "") }
+    });
+    let ran = trade.buyer.node(CONVERT);
+    assert!(ran.code == 0 && ran.stderr.contains("`image`; yours is uploaded"), "{ran:?}");
+    assert_eq!(relay.bodies("POST /v1/modules"), [IMAGE.bytes() as usize]);
+    assert!(trade.read("out/b.png").starts_with(b"\x89PNG"));
+}
+
+#[test]
+fn a_buyer_who_may_not_upload_is_told_of_the_releases() {
+    let trade = with_photos();
+    let _relay = trade.relay(|request, answer| match request {
+        _ if request.starts_with("POST /v1/modules") => refusal("forbidden", "no `upload`"),
+        _ if request.starts_with("POST") => refusal("no_such_module", ""),
+        _ => answer,
+    });
+    let ran = trade.buyer.node(CONVERT);
+    let is_told = ["use the same release", "no `upload`"].iter().all(|it| ran.stderr.contains(it));
+    assert!(ran.code != 0 && is_told, "{ran:?}");
+}
