@@ -19,6 +19,7 @@ from huggingface_hub import hf_hub_download
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 from harness import Node, node_under_test
+from llama_cpp_server import llama_server
 
 MODEL = "sentence-transformers/all-MiniLM-L6-v2"
 TEXTS = [
@@ -37,11 +38,10 @@ SIMILARITY_MIN = 0.999
 Embeddings = npt.NDArray[np.float32]
 
 
-def run(*command: object) -> str:
+def run(*command: object) -> None:
     ran = subprocess.run(list(map(str, command)), capture_output=True, text=True, errors="replace")
     if ran.returncode != 0:
         sys.exit(f"{command[0]} ended with {ran.returncode}:\n{ran.stderr}")
-    return ran.stdout
 
 
 def of_node(node: Node, model: object) -> Embeddings:
@@ -51,8 +51,13 @@ def of_node(node: Node, model: object) -> Embeddings:
 
 
 def of_llama(programs: Path, file: Path) -> Embeddings:
-    options = ["--prompt", "\n".join(TEXTS), "--embd-output-format", "array", "--threads", 1, "--no-warmup"]
-    return np.array(json.loads(run(programs / "llama-embedding", "--model", file, *options)), np.float32)
+    # `llama-embedding` prints through a logger thread, and can exit before that has finished.
+    with llama_server(programs, file, 512, "--embeddings") as post:
+        return embeddings_in(post("/v1/embeddings", {"input": TEXTS}))
+
+
+def embeddings_in(response: dict) -> Embeddings:
+    return np.array([it["embedding"] for it in response["data"]], np.float32)
 
 
 def expect_similar(node: Node, name: str, found: Embeddings, expected: Embeddings) -> None:
@@ -82,7 +87,7 @@ def check_service(node: Node, file: Path, expected: Embeddings) -> None:
         body = json.dumps({"model": "small", "input": TEXTS}).encode()
         request = urllib.request.Request(f"{url}/v1/embeddings", body, {"Content-Type": "application/json"})
         with urllib.request.urlopen(request) as response:
-            found = np.array([it["embedding"] for it in json.load(response)["data"]], np.float32)
+            found = embeddings_in(json.load(response))
     node.expect(np.allclose(found, expected, atol=1e-6), "/v1/embeddings differs from `infer`")
 
 

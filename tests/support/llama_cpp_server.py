@@ -16,7 +16,7 @@ Post = Callable[[str, dict[str, Any]], Any]
 
 
 @contextmanager
-def llama_server(programs: Path, file: Path, context: int) -> Iterator[Post]:
+def llama_server(programs: Path, file: Path, context: int, *more: str) -> Iterator[Post]:
     log = file.with_suffix(".log")
     options = "--host 127.0.0.1 --port 0 --parallel 1 --threads 1 --flash-attn off --no-warmup --fit off"
 
@@ -30,7 +30,7 @@ def llama_server(programs: Path, file: Path, context: int) -> Iterator[Post]:
         with urllib.request.urlopen(ready_url() + path, json.dumps(body).encode()) as response:
             return json.load(response)
 
-    command = [programs / "llama-server", "--model", file, "--ctx-size", str(context), *options.split()]
+    command = [programs / "llama-server", "--model", file, "--ctx-size", str(context), *options.split(), *more]
     with log.open("w") as output, subprocess.Popen(command, stdout=output, stderr=output) as process:
         try:
             wait_until("llama-server to be ready", ready_url)
