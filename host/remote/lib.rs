@@ -10,15 +10,15 @@ mod options;
 mod pages;
 /// The modules of a remote.
 pub mod modules;
+mod retries;
+mod estimate;
+/// A remote with its prices.
+mod seller;
 /// Modules and assets, each sent once.
 mod uploads;
 mod stream;
 /// The request that runs a job.
 mod request;
-mod retries;
-mod estimate;
-/// A remote with its prices.
-mod seller;
 /// Paid prices on the price board.
 mod board;
 /// The cap on the cost of a command.

@@ -1,7 +1,6 @@
 use std::collections::HashSet;
 use std::io;
 
-use anyhow::Context as _;
 use axum::body::Body;
 use axum::http::Request;
 use axum::http::header::CONTENT_LENGTH;
@@ -16,6 +15,7 @@ use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 
 use crate::modules::{self, ShowModule};
+use crate::retries::is_transient;
 use crate::seller::Seller;
 
 /// Longest asset that is part of each request, because a request of its own would cost more.
@@ -77,8 +77,10 @@ impl RemoteContents {
         }
         let (remote, name) = (&node.name, workload.name);
         let cause = format!("the remote `{remote}` has another version of the workload `{name}`");
-        let added = modules::add(api, block_in_place(|| workload.wasm()), None).await;
-        added.with_context(|| format!("{cause}; use the same release, since the upload failed"))?;
+        if let Err(error) = modules::add(api, block_in_place(|| workload.wasm()), None).await {
+            let remedy = format!("{cause}; use the same release, since it refuses yours");
+            return Err(if is_transient(&error) { error } else { error.context(remedy) });
+        }
         let effect = "yours is uploaded, and has the limits and prices of any other module there";
         print_error("note", &format_args!("{cause}; {effect}"));
         known.insert(workload.digest());

@@ -2,13 +2,13 @@
 //! compiled once. The result stays in memory while it is in use, and on disk for the next start.
 
 mod names;
+mod proof_parts;
 mod stored;
 mod code_files;
 mod code;
 mod cache;
 mod error;
 mod shipped;
-mod proof_parts;
 mod baseline_cost;
 mod later;
 mod failures;

@@ -22,7 +22,7 @@ fn run_film(trade: &Trade) -> Message {
 }
 
 #[test]
-fn an_upgraded_seller_runs_its_earlier_workload_on_the_same_terms() {
+fn an_upgraded_seller_keeps_selling_its_earlier_workload() {
     let mut trade = Trade::new(&(charging("1") + "mux = { run = '7' }\n"));
     trade.deposit();
     assert_eq!(run_film(&trade).json()["code"], "no_such_module");
