@@ -33,6 +33,7 @@ use compute_host::sandbox::{GateLimits, Sandbox};
 use compute_host::verify::{GuestReader, Verifier};
 use compute_test_support as support;
 use futures_util::{Stream, StreamExt as _, stream};
+use tokio::task::JoinSet;
 
 use self::line::Line;
 use self::server::{Member, NatsServer};
@@ -80,7 +81,6 @@ fn main() {
 struct Front {
     runner: WorkloadRunner,
     coordinator: Arc<Coordinator>,
-    _here: Workplace,
 }
 
 impl Front {
@@ -113,8 +113,13 @@ impl Front {
         let access = ClusterAccess::read(&server.url()).unwrap();
         let coordinator = Coordinator::connect(&access, parts).await.unwrap();
         runner.set_cluster(coordinator.clone());
-        tokio::spawn(coordinator.clone().work(std::future::pending()));
-        Self { runner, coordinator, _here: here }
+        let work = coordinator.clone().work(std::future::pending());
+        // Abandoned slices still store their proofs, so the directory outlives the front.
+        tokio::spawn(async move {
+            let _here = here;
+            work.await
+        });
+        Self { runner, coordinator }
     }
 
     async fn wait_for(&self, members: usize) {
@@ -149,13 +154,14 @@ impl Front {
             let request = RunRequest::new(workload.clone(), slice);
             let request = RunRequest { options: options.clone(), ..request };
             let runner = self.runner.clone();
-            // Each request of a client has a task of its own.
-            let run = tokio::spawn(async move {
+            // Each request of a client has a task of its own, which ends with the stream.
+            let mut run = JoinSet::new();
+            run.spawn(async move {
                 let began = Instant::now();
                 runner.run(request).await.unwrap();
                 began.elapsed().as_secs_f64()
             });
-            async { run.await.unwrap() }
+            async move { run.join_next().await.unwrap().unwrap() }
         };
         stream::iter(slices).map(run).buffer_unordered(at_once)
     }
