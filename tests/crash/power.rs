@@ -17,9 +17,11 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use compute_base::storage::{Batch, Database};
 use parking_lot::MutexGuard;
 
 use crate::random::Random;
+use crate::support::kernel::intercept;
 use crate::support::node::SERVE;
 use crate::support::{
     Message, TestNode, Workplace, blake3, http, noise, require, wait_for, wait_until,
@@ -88,6 +90,18 @@ impl Drop for Disk<'_> {
 /// Returns whether the command exists and succeeds.
 fn run(command: &mut Command) -> bool {
     command.output().is_ok_and(|output| output.status.success())
+}
+
+fn copy_at_rest(image: &Path, copy: &Path) {
+    wait_until("a disk at rest", || {
+        let copied = Command::new("cp").arg("--sparse=always").arg(image).arg(copy).output();
+        copied.is_ok_and(|copied| copied.status.success())
+            && run(Command::new("cmp").arg(image).arg(copy))
+    });
+}
+
+fn can_mount() -> bool {
+    ["mount", "loop-devices", "mkfs.ext4"].into_iter().all(require)
 }
 
 fn get(node: &TestNode, authorization: &str, path: &str) -> Message {
@@ -215,11 +229,7 @@ impl<'a> Victim<'a> {
         // The control: nobody waits until this file is on the disk. A file that replaces another
         // one is written at once.
         std::fs::write(self.disk.0.join(control), "x").unwrap();
-        wait_until("a disk at rest", || {
-            let copied = Command::new("cp").arg("--sparse=always").arg(image).arg(copy).output();
-            copied.is_ok_and(|copied| copied.status.success())
-                && run(Command::new("cmp").arg(image).arg(copy))
-        });
+        copy_at_rest(image, copy);
         (acknowledged, held)
     }
 }
@@ -300,7 +310,7 @@ fn lost(losses: u64, random: &mut Random) -> u64 {
 
 #[test]
 fn acknowledged_records_survive_a_loss_of_power() {
-    if !["mount", "loop-devices", "mkfs.ext4"].into_iter().all(require) {
+    if !can_mount() {
         return;
     }
     let losses = std::env::var("POWER_LOSSES").map_or(LOSSES, |text| text.parse().unwrap());
@@ -310,4 +320,36 @@ fn acknowledged_records_survive_a_loss_of_power() {
         println!("{all} lost of {}", losses.min(first + LOSSES_EACH));
     }
     assert_eq!(all, 0, "losses of power, of {losses}, that lost something");
+}
+
+/// sled writes a page with long records to a file of its own.
+#[test]
+fn long_records_survive_a_loss_of_power() {
+    if !can_mount() {
+        return;
+    }
+    let records: Vec<_> = (0..40).map(|number| noise(number, 3_000)).collect();
+    // A file system with file attributes, and one without.
+    for ioctl_result in [None, Some(-libc::ENOTTY)] {
+        let here = Workplace::new();
+        let (image, copy) = (here.sparse("disk", 16 << 20), here.path("copy"));
+        let (before, after) = (here.path("before"), here.path("after"));
+        assert!(run(Command::new("mkfs.ext4").arg("-qF").arg(&image)));
+        let _disk = Disk::mount(&image, &before);
+        let open = || Database::open(&before.join("store"), 1).unwrap();
+        let database = intercept(&[libc::SYS_ioctl], move |_| ioctl_result, open).unwrap();
+        for (number, record) in (0..).zip(&records) {
+            let mut batch = Batch::default();
+            batch.insert(&[b'r', number as u8], &record[..]);
+            database.apply(batch).unwrap();
+            database.flush(number, database.epoch(), || (number + 1, ()), Ok).unwrap();
+        }
+        assert_ne!(std::fs::read_dir(before.join("store/blobs")).unwrap().count(), 0);
+
+        copy_at_rest(&image, &copy);
+        let _copy = Disk::mount(&copy, &after);
+        let database = Database::open(&after.join("store"), 1).unwrap();
+        let found: Vec<_> = database.prefixed(b"r").map(|pair| pair.unwrap().1).collect();
+        assert!(found == records, "{ioctl_result:?}: {} records are left", found.len());
+    }
 }

@@ -1,8 +1,10 @@
 //! sled wrapper: catches sled's faults, groups flushes, and reopens after a disk failure.
 
-use std::fs::File;
+mod blobs;
+mod handle;
+mod open;
+
 use std::io;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -10,32 +12,18 @@ use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, RwLock};
 
+use self::handle::Handle;
+use self::open::{OpenDatabase, sync_all_in};
 use super::StorageError;
 use super::group_commit::GroupCommit;
 use super::reserve;
-use super::sync_file_range::{check_writes, sync_as_sled};
-use crate::private_file;
-use crate::process::check_threads;
-
-/// Cache size of sled. Its default of 1 GiB is meant for servers that do nothing else.
-const CACHE_BYTES: u64 = 8 << 20;
+use super::sync_file_range::check_writes;
 
 /// Segment size of sled, which writes a segment at every open. Its default is 512 KiB.
 const SEGMENT_BYTES: usize = 64 << 10;
 
-/// Threads that sled starts for the first database of a process. It panics or hangs without them.
-const SLED_THREADS: usize = 8;
-static HAS_SLED_THREADS: AtomicBool = AtomicBool::new(false);
-
-/// Number of attempts to get sled's file lock.
-const LOCK_ATTEMPTS: u32 = 100;
-const LOCK_RETRY: Duration = Duration::from_millis(10);
-
 /// Minimum interval between attempts to reopen a failed database.
 const REOPEN_RETRY: Duration = Duration::from_millis(500);
-
-/// Key of the version of all other records.
-const VERSION_KEY: &[u8] = b"v";
 
 pub struct Database {
     path: PathBuf,
@@ -50,12 +38,6 @@ pub struct Database {
     failed: Mutex<Option<DatabaseFailure>>,
     has_failed: AtomicBool,
     epoch: AtomicU64,
-}
-
-struct OpenDatabase {
-    db: sled::Db,
-    /// sled's log, opened again: see [`check_writes`].
-    log: File,
 }
 
 struct DatabaseFailure {
@@ -73,14 +55,14 @@ impl Database {
     /// other process may have it open. [`StorageError::Failed`] means that the database is damaged.
     pub fn open(path: &Path, version: u8) -> Result<Self, StorageError> {
         if !path.exists() {
-            Self::create(path, version)?;
+            OpenDatabase::create(path, version)?;
             let database = Self::open(path, version)?;
             // Files that sled creates when it opens need durable directory entries, too.
             sync_all_in(path).map_err(|cause| StorageError::Io { path: path.to_owned(), cause })?;
             return Ok(database);
         }
         // A process that has just ended can hold sled's lock slightly longer than its other locks.
-        let open = Self::open_when_unlocked(path, version)?;
+        let open = OpenDatabase::when_unlocked(path, version)?;
         Ok(Self {
             path: path.to_owned(),
             version,
@@ -91,88 +73,6 @@ impl Database {
             has_failed: AtomicBool::new(false),
             epoch: AtomicU64::new(0),
         })
-    }
-
-    fn open_when_unlocked(path: &Path, version: u8) -> Result<OpenDatabase, StorageError> {
-        for _ in 0..LOCK_ATTEMPTS {
-            match Self::try_open(path, version) {
-                Err(StorageError::Io { cause, .. }) if is_locked(&cause) => {
-                    std::thread::sleep(LOCK_RETRY)
-                }
-                opened => return opened,
-            }
-        }
-        Self::try_open(path, version)
-    }
-
-    /// Creates a database beside `path`, then renames it: sled cannot open a partly created one.
-    fn create(path: &Path, version: u8) -> Result<(), StorageError> {
-        let unfinished = path.with_extension("making");
-        let io = |cause| StorageError::Io { path: path.to_owned(), cause };
-        match std::fs::remove_dir_all(&unfinished) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io(error)),
-            _ => {}
-        }
-        drop(Self::try_open(&unfinished, version)?);
-        sync_all_in(&unfinished).map_err(io)?;
-        std::fs::rename(&unfinished, path).map_err(io)?;
-        private_file::sync_directory_of(path).map_err(io)
-    }
-
-    fn try_open(path: &Path, version: u8) -> Result<OpenDatabase, StorageError> {
-        let failed = |message: &str| StorageError::Failed {
-            path: path.to_owned(),
-            message: message.to_owned(),
-        };
-        let sled_failed = |error| on_open(path, error);
-        let io = |cause| StorageError::Io { path: path.to_owned(), cause };
-        if !HAS_SLED_THREADS.load(Ordering::Relaxed) {
-            check_threads(SLED_THREADS).map_err(|error| failed(&error.to_string()))?;
-        }
-        let log = path.join("db");
-        let existed = log.exists();
-        if existed {
-            // Records that are read count as durable, and sled refers to them in its next snapshot.
-            // A dead process may have just written them.
-            File::open(&log).and_then(|log| sync_as_sled(&log)).map_err(io)?;
-        }
-        remove_half_written_snapshots(path).map_err(io)?;
-        let open = || {
-            let config = sled::Config::new()
-                .path(path)
-                .cache_capacity(CACHE_BYTES)
-                .segment_size(SEGMENT_BYTES)
-                .flush_every_ms(None);
-            // Some 7 ms on two cores, most of the time of a short command: sled starts seven
-            // threads, which spin until the last one has started.
-            let db = config.open()?;
-            let version = db.get(VERSION_KEY)?;
-            Ok((db, version))
-        };
-        // On a full disk, sled may panic as it does on damage, although nothing is damaged.
-        let panicked =
-            || reserve::shortage(path).unwrap_or_else(|| failed("its files are damaged"));
-        let opened = catch_unwind(AssertUnwindSafe(open)).map_err(|_| panicked())?;
-        let (db, stored) = opened.map_err(sled_failed)?;
-        HAS_SLED_THREADS.store(true, Ordering::Relaxed);
-        match stored.as_deref() {
-            Some([stored]) if *stored == version => {}
-            Some([stored]) if *stored > version => {
-                return Err(StorageError::Version { path: path.to_owned() });
-            }
-            Some([_]) => return Err(StorageError::FormerVersion { path: path.to_owned() }),
-            Some(_) => return Err(failed("its version cannot be read")),
-            // sled may treat a damaged file as an empty one.
-            None if existed => return Err(failed("its records are missing")),
-            None => {
-                db.insert(VERSION_KEY, &[version]).map_err(sled_failed)?;
-                db.flush().map_err(sled_failed)?;
-            }
-        }
-        if !existed {
-            sync_all_in(path).map_err(io)?;
-        }
-        Ok(OpenDatabase { db, log: File::open(log).map_err(io)? })
     }
 
     /// Reopens the database after a failure, so that it reflects what is on disk. Returns an error
@@ -188,12 +88,12 @@ impl Database {
         failure.reopened = Some(Instant::now());
         let mut open = self.open.write();
         self.epoch.fetch_add(1, Ordering::SeqCst);
-        if let Some(OpenDatabase { db, log }) = open.take() {
-            drop(db);
+        if let Some(OpenDatabase { handle, log, .. }) = open.take() {
+            drop(handle);
             // Drop the page cache of the log: it may hold data that could not be written.
             let _ = rustix::fs::fadvise(&log, 0, None, rustix::fs::Advice::DontNeed);
         }
-        match Self::open_when_unlocked(&self.path, self.version) {
+        match OpenDatabase::when_unlocked(&self.path, self.version) {
             Ok(opened) => *open = Some(opened),
             Err(error) => {
                 failure.error = Arc::new(error);
@@ -238,14 +138,14 @@ impl Database {
         Epoch(self.epoch.load(Ordering::SeqCst))
     }
 
-    fn db(&self) -> Result<sled::Db, StorageError> {
+    fn handle(&self) -> Result<Handle, StorageError> {
         let open = self.open.read();
         match &*open {
-            Some(open) => Ok(open.db.clone()),
+            Some(open) => Ok(open.handle.clone()),
             None => {
                 drop(open);
                 self.check()?;
-                Err(self.failed(sled::Error::Io(io::ErrorKind::NotConnected.into())))
+                Err(self.io(io::ErrorKind::NotConnected.into()))
             }
         }
     }
@@ -255,7 +155,7 @@ impl Database {
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<sled::IVec>, StorageError> {
-        self.db()?.get(key).map_err(|error| self.failed(error))
+        self.call(|db| db.get(key))
     }
 
     /// Returns the records whose keys begin with `prefix`, in key order.
@@ -263,7 +163,7 @@ impl Database {
         &self,
         prefix: &[u8],
     ) -> impl DoubleEndedIterator<Item = Result<KeyValue, StorageError>> {
-        self.pairs(self.db().map(|db| db.scan_prefix(prefix)))
+        self.pairs(move |db| db.scan_prefix(prefix))
     }
 
     /// Returns the records with keys from `from` (inclusive) to `to` (exclusive).
@@ -272,20 +172,21 @@ impl Database {
         from: &[u8],
         to: &[u8],
     ) -> impl DoubleEndedIterator<Item = Result<KeyValue, StorageError>> {
-        self.pairs(self.db().map(|db| db.range(from..to)))
+        self.pairs(move |db| db.range(from..to))
     }
 
     fn pairs(
         &self,
-        pairs: Result<sled::Iter, StorageError>,
+        select: impl FnOnce(&sled::Db) -> sled::Iter,
     ) -> impl DoubleEndedIterator<Item = Result<KeyValue, StorageError>> {
-        let (pairs, error) = match pairs {
-            Ok(pairs) => (Some(pairs), None),
+        let pairs = |handle: Handle| {
+            select(&handle.db).map(move |pair| pair.map_err(|error| self.failed(&handle, error)))
+        };
+        let (pairs, error) = match self.handle() {
+            Ok(handle) => (Some(pairs(handle)), None),
             Err(error) => (None, Some(Err(error))),
         };
-        let pairs =
-            pairs.into_iter().flatten().map(|pair| pair.map_err(|error| self.failed(error)));
-        error.into_iter().chain(pairs)
+        error.into_iter().chain(pairs.into_iter().flatten())
     }
 
     /// Returns whether any key begins with `prefix` and is not in `but`.
@@ -302,7 +203,7 @@ impl Database {
     /// Applies the whole batch or nothing, even if the process is killed. Not durable yet.
     pub fn apply(&self, batch: sled::Batch) -> Result<(), StorageError> {
         self.check()?;
-        self.db()?.apply_batch(batch).map_err(|error| self.fail(self.failed(error)))
+        self.call(|db| db.apply_batch(batch)).map_err(|error| self.fail(error))
     }
 
     /// Returns whether a change is on disk. Numbers count from 0 since the database was opened.
@@ -354,10 +255,9 @@ impl Database {
 
     fn sync(&self) -> Result<(), StorageError> {
         self.check()?;
-        self.db()?.flush().map_err(|error| self.failed(error))?;
-        let open = self.open.read();
-        let synced = open.as_ref().map_or(Ok(()), |open| check_writes(&open.log));
-        synced.map_err(|cause| StorageError::Io { path: self.path.clone(), cause })
+        self.call(|db| db.flush())?;
+        let Some(OpenDatabase { handle, log, blobs }) = &*self.open.read() else { return Ok(()) };
+        blobs.sync(handle.log_end()).and_then(|()| check_writes(log)).map_err(|it| self.io(it))
     }
 
     /// Breaks the next sync, like a faulty disk, for the tests of a store. Returns the log file
@@ -367,72 +267,33 @@ impl Database {
     /// If the database is not open.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
-    pub fn break_sync(&self) -> File {
-        let mut open = self.open.write();
-        std::mem::replace(&mut open.as_mut().unwrap().log, File::open("/dev/null").unwrap())
+    pub fn break_sync(&self) -> std::fs::File {
+        let device = std::fs::File::open("/dev/null").unwrap();
+        std::mem::replace(&mut self.open.write().as_mut().unwrap().log, device)
     }
 
-    fn failed(&self, error: sled::Error) -> StorageError {
-        match error {
-            sled::Error::Io(cause) => StorageError::Io { path: self.path.clone(), cause },
-            other => StorageError::Failed { path: self.path.clone(), message: other.to_string() },
-        }
+    fn call<T>(&self, call: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, StorageError> {
+        let handle = self.handle()?;
+        call(&handle.db).map_err(|error| self.failed(&handle, error))
+    }
+
+    fn failed(&self, handle: &Handle, error: sled::Error) -> StorageError {
+        let sled::Error::Io(cause) = error else {
+            return StorageError::Failed { path: self.path.clone(), message: error.to_string() };
+        };
+        // First, so that other callers get this cause, and not that of the stop.
+        let error = self.fail(self.io(cause));
+        handle.stop();
+        error
+    }
+
+    fn io(&self, cause: io::Error) -> StorageError {
+        StorageError::Io { path: self.path.clone(), cause }
     }
 }
 
 pub type KeyValue = (sled::IVec, sled::IVec);
 pub use sled::Batch;
-
-/// Syncs a new database's files and their directory entries. sled does not sync its settings file.
-fn sync_all_in(path: &Path) -> io::Result<()> {
-    for entry in std::fs::read_dir(path)? {
-        match entry? {
-            entry if entry.file_type()?.is_dir() => private_file::sync_directory(&entry.path())?,
-            entry => File::open(entry.path())?.sync_all()?,
-        }
-    }
-    private_file::sync_directory(path)?;
-    private_file::sync_directory_of(path)
-}
-
-/// Removes unfinished snapshots. If sled is killed while it opens, it leaves a partial snapshot. At
-/// the next open, it uses that snapshot as the latest one: the file name extension that it skips is
-/// not the one that it writes. The previous snapshot exists until the new one has its final name.
-fn remove_half_written_snapshots(path: &Path) -> io::Result<()> {
-    let entries = match std::fs::read_dir(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        entries => entries?,
-    };
-    for entry in entries {
-        let file = entry?;
-        let name = file.file_name();
-        if name
-            .to_str()
-            .is_some_and(|name| name.starts_with("snap.") && name.ends_with(".generating"))
-        {
-            std::fs::remove_file(file.path())?;
-        }
-    }
-    Ok(())
-}
-
-/// Classifies an error of opening. System I/O errors and a held lock do not mean damage.
-fn on_open(path: &Path, error: sled::Error) -> StorageError {
-    match error {
-        sled::Error::Io(cause) if cause.kind() != io::ErrorKind::Other || is_locked(&cause) => {
-            StorageError::Io { path: path.to_owned(), cause }
-        }
-        other => reserve::shortage(path).unwrap_or_else(|| StorageError::Failed {
-            path: path.to_owned(),
-            message: other.to_string(),
-        }),
-    }
-}
-
-/// sled has no error kind of its own for a held lock.
-fn is_locked(error: &io::Error) -> bool {
-    error.to_string().contains("could not acquire lock")
-}
 
 /// Returns an unused path beside `path`, for a store that is moved aside.
 pub fn unused_path(path: &Path, label: &str) -> PathBuf {

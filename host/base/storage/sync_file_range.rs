@@ -12,7 +12,19 @@
 use std::ffi::{c_int, c_uint};
 use std::fs::File;
 use std::io;
-use std::os::fd::AsRawFd as _;
+use std::os::fd::{AsFd, AsRawFd as _, BorrowedFd};
+
+use parking_lot::Mutex;
+
+use crate::node_files::FileId;
+
+/// Files whose syncs fail: one for each thread in [`with_failing_syncs`].
+static FAILING: Mutex<Vec<FileId>> = Mutex::new(Vec::new());
+
+pub fn id_of_open(file: impl AsFd) -> io::Result<FileId> {
+    let status = rustix::fs::fstat(file)?;
+    Ok((status.st_dev, status.st_ino))
+}
 
 /// Returns when all written bytes of the file are on disk, with its length. Returns -1 and sets
 /// `errno` after a failure. The range and the flags have no meaning.
@@ -20,8 +32,22 @@ use std::os::fd::AsRawFd as _;
 // promises.
 #[unsafe(no_mangle)]
 extern "C" fn sync_file_range(file: c_int, _offset: i64, _bytes: i64, _flags: c_uint) -> c_int {
+    let file = if must_fail(file) { -1 } else { file };
     // SAFETY: the call has no pointers, and refuses a handle that is not open.
     unsafe { libc::fdatasync(file) }
+}
+
+fn must_fail(file: c_int) -> bool {
+    // SAFETY: the handle is not negative, and the caller keeps it open during its sync.
+    let id = || id_of_open(unsafe { BorrowedFd::borrow_raw(file) }).ok();
+    file >= 0 && FAILING.lock().iter().any(|failing| id() == Some(*failing))
+}
+
+/// Lets each sync of `file` by sled fail while `work` runs.
+pub fn with_failing_syncs(file: FileId, work: impl FnOnce()) {
+    FAILING.lock().push(file);
+    work();
+    FAILING.lock().retain(|failing| *failing != file);
 }
 
 /// Syncs a file by the function that sled calls. Fails in a program whose sled would call the

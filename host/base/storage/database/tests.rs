@@ -88,3 +88,54 @@ fn a_failed_reopening_is_retried_later() {
     database.reopen().unwrap();
     assert!(database.get(b"key").unwrap().is_some());
 }
+
+/// Runs a test that would otherwise hang if it failed.
+fn within_a_minute(test: impl FnOnce() + Send + 'static) {
+    let (done, wait) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        test();
+        done.send(()).unwrap();
+    });
+    wait.recv_timeout(Duration::from_secs(60)).expect("the test ends");
+}
+
+/// Lets `work` fail to write a blob, in a page that the next access splits into two blobs.
+fn reopens_after_a_failed_blob(work: fn(&Database) -> StorageError) {
+    within_a_minute(move || {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, aside) = (directory.path().join("database"), directory.path().join("aside"));
+        let database = Database::open(&path, 1).unwrap();
+        let mut batch = Batch::default();
+        (0..16).for_each(|number| batch.insert(&[b'k', number], vec![number; 4_000]));
+        database.apply(batch).unwrap();
+        flush(&database, 0).unwrap();
+
+        std::fs::rename(path.join("blobs"), &aside).unwrap();
+        for error in [work(&database), flush(&database, 1).unwrap_err()] {
+            assert!(error.to_string().contains("No such file"), "{error}");
+        }
+        std::fs::rename(&aside, path.join("blobs")).unwrap();
+
+        database.reopen().unwrap();
+        assert_eq!(database.prefixed(b"k").map(Result::unwrap).count(), 16);
+        put(&database, b"after");
+        flush(&database, 1).unwrap();
+        drop(database);
+        assert!(Database::open(&path, 1).unwrap().get(b"after").unwrap().is_some());
+    });
+}
+
+#[test]
+fn a_database_reopens_after_a_batch_fails_to_write_a_blob() {
+    reopens_after_a_failed_blob(|database| {
+        let mut batch = Batch::default();
+        batch.insert(b"key", b"value");
+        database.apply(batch).unwrap_err()
+    });
+}
+
+#[test]
+fn a_database_reopens_after_a_read_fails_to_write_a_blob() {
+    reopens_after_a_failed_blob(|database| database.get(b"key").unwrap_err());
+    reopens_after_a_failed_blob(|database| database.prefixed(b"k").next().unwrap().unwrap_err());
+}
