@@ -31,9 +31,11 @@ pub fn warn_if_invalid(path: &Path) {
 /// The parser reads `NaN` as null, which stands for the default.
 fn nan(settings: &Value, bytes: &[u8]) -> Option<String> {
     let as_zero = parse_json(decode_lossy(bytes).replace("NaN", "0").as_bytes()).ok()?;
-    let mut entries = settings.as_object()?.iter();
-    let (key, _) = entries.find(|(key, value)| value.is_null() && as_zero[key] == 0)?;
-    Some(format!("sets `{key}` to NaN, so the default applies; set it to a value, or remove it"))
+    let is_nan = |key: &&String| settings[key].is_null() && as_zero[key] == 0;
+    let keys = settings.as_object()?.keys().filter(is_nan).map(|key| format!("`{key}`"));
+    let keys = keys.collect::<Vec<_>>().join(", ");
+    (!keys.is_empty())
+        .then(|| format!("sets {keys} to NaN, so the default applies; write a value instead"))
 }
 
 fn labels(settings: &Value) -> Option<String> {

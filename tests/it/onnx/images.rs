@@ -147,6 +147,7 @@ fn infer_names_each_setting_that_it_does_not_apply() {
         ("config", r#"{"problem_type": "multi_label"}"#, "invalid `problem_type`"),
         ("config", r#"{"problem_type": 1}"#, "invalid `problem_type`"),
         ("preprocessor_config", r#"{"rescale_factor": NaN}"#, "`rescale_factor` to NaN"),
+        ("preprocessor_config", r#"{"image_mean": NaN, "image_std": NaN}"#, "mean`, `image_std`"),
         ("preprocessor_config", r#"{"image_std": [1, 2]}"#, "[1,2], which is not supported"),
     ] {
         let file = here.file(format!("model/{file}.json"), text);
