@@ -17,7 +17,7 @@ use compute_proof::{Blob, Claim, Job};
 use tempfile::TempDir;
 
 use super::entry::{ChainLink, EntryKind};
-use super::price_list::{Rates, SignedPriceList};
+use super::price_list::{LANES_MAX, LaneGuest, PricedLane, Rates, SignedPriceList};
 use super::statement::{AccountStatement, SignedStatement, StatementAudit, to_csv};
 use super::*;
 
@@ -317,4 +317,19 @@ fn the_signature_of_a_price_list_covers_its_expiry() {
     assert!(signed.is_valid() && !signed.has_expired());
     let old = SignedPriceList { expires_unix_ms: 1, ..signed };
     assert!(!old.is_valid() && old.has_expired());
+}
+
+#[test]
+fn lanes_are_copied_once_and_only_up_to_the_limit() {
+    let [module, earlier, earliest] = [b"3", b"2", b"1"].map(|wasm| Digest::of(wasm));
+    let mut list = (terms(PRICES).prices)().unwrap();
+    for model in 0..40 {
+        let guest = LaneGuest { module, weights: Some(Digest::of(&[model])) };
+        list.lanes.push(PricedLane { name: model.to_string(), guest, rates: list.default });
+    }
+    for version in [earlier, earlier, earliest] {
+        list.copy_lanes(module, version);
+    }
+    let count = |module| list.lanes.iter().filter(|lane| lane.guest.module == module).count();
+    assert_eq!([module, earlier, earliest].map(count), [40, 40, LANES_MAX - 80]);
 }

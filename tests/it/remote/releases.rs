@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use compute_host::job::{AMPLE, IMAGE};
 use compute_host::proof::SliceProof;
@@ -52,21 +52,32 @@ fn with_photos() -> Trade {
 
 const CONVERT: [&str; 5] = ["convert", "photos", "--to=png 4", "--out=out", "--on=studio"];
 
-#[test]
-fn a_buyer_uploads_a_workload_that_the_seller_lacks() {
+/// The connection breaks during the first `cuts` uploads.
+fn uploads_the_workload(cuts: usize) {
     let trade = with_photos();
-    let is_uploaded = AtomicBool::new(false);
+    let uploads = AtomicUsize::new(0);
     let relay = trade.relay(move |request, answer| {
-        if request.starts_with("POST /v1/modules") {
-            is_uploaded.store(true, Ordering::Relaxed);
+        let is_upload = request.starts_with("POST /v1/modules");
+        if is_upload && uploads.fetch_add(1, Ordering::Relaxed) < cuts {
+            return String::new();
         }
-        let is_known = is_uploaded.load(Ordering::Relaxed) || !request.starts_with("POST");
+        let is_known = uploads.load(Ordering::Relaxed) > cuts || !request.starts_with("POST");
         if is_known { answer } else { refusal("no_such_module", "") }
     });
     let ran = trade.buyer.node(CONVERT);
     assert!(ran.code == 0 && ran.stderr.contains("`image`; yours is uploaded"), "{ran:?}");
-    assert_eq!(relay.bodies("POST /v1/modules"), [IMAGE.bytes() as usize]);
+    assert_eq!(relay.bodies("POST /v1/modules"), vec![IMAGE.bytes() as usize; cuts + 1]);
     assert!(trade.read("out/b.png").starts_with(b"\x89PNG"));
+}
+
+#[test]
+fn a_buyer_uploads_a_workload_that_the_seller_lacks() {
+    uploads_the_workload(0);
+}
+
+#[test]
+fn a_buyer_repeats_an_interrupted_upload_of_a_workload() {
+    uploads_the_workload(1);
 }
 
 #[test]
