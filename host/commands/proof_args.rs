@@ -45,6 +45,8 @@ pub struct ProofArgs {
     /// files
     #[arg(long, value_name = "MODEL")]
     pub model: Option<PathBuf>,
+    #[arg(skip)]
+    pub is_for_bill: bool,
 }
 
 impl ProofArgs {
@@ -65,6 +67,7 @@ impl ProofArgs {
             inputs: self.job_inputs(),
             script: self.python.clone(),
             model: self.model.clone(),
+            is_for_bill: self.is_for_bill,
         };
         JobParts::new(session, reader, given)
     }

@@ -23,7 +23,9 @@ use compute_rerun::{GuestReader, NamedGuest};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 use compute_slices::batch::StoredAssets as _;
-use compute_slices::job::{Asset, BUILT_IN, BuiltInModule, RunSettings, Workload, limits_of};
+use compute_slices::job::{
+    Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, limits_of,
+};
 use compute_slices::modules::{ProofParts, StoredError};
 use compute_slices::verdict::Verdict;
 
@@ -40,6 +42,15 @@ pub struct GivenParts {
     pub inputs: JobInputArgs,
     pub script: Option<PathBuf>,
     pub model: Option<PathBuf>,
+    /// A bill has all kinds of work, so `model` describes only the jobs that run a model.
+    pub is_for_bill: bool,
+}
+
+impl GivenParts {
+    fn model_of(&self, job: &Job) -> Option<&PathBuf> {
+        let runs_model = [&ONNX, &LANGUAGE].iter().any(|it| it.has_version(&job.module));
+        self.model.as_ref().filter(|_| runs_model || !self.is_for_bill)
+    }
 }
 
 pub struct JobParts {
@@ -130,7 +141,7 @@ impl JobParts {
         let job = claimed.proof.job();
         let module = &job.module;
         let is_step = |(_, runtime): &(_, StoredRuntime)| runtime.is_of_step(job);
-        let needs_known = self.given.script.is_some() || self.given.model.is_some();
+        let needs_known = self.given.script.is_some() || self.given.model_of(job).is_some();
         let why = match claimed.workload {
             Some(workload)
                 if !workload.has_version(module) && !self.reader.was_built_in(module) =>
@@ -216,7 +227,7 @@ impl JobParts {
 
     fn given_assets(&self, job: &Job) -> anyhow::Result<Vec<(String, Digest)>> {
         let root = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, digest)| digest);
-        let model = self.given.model.as_ref().map(|model| self.model_assets(model, job));
+        let model = self.given.model_of(job).map(|model| self.model_assets(model, job));
         let mut assets = model.transpose()?.unwrap_or_default();
         for (name, path) in self.options(job).assets() {
             let asset = self.open(path, || match name {

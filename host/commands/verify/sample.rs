@@ -64,7 +64,7 @@ impl ProofSampling for SampleArgs {
         let Some(inputs) = &self.input_directory else { return Ok(ExitStatus::Done) };
         ensure!(!proofs.is_empty(), "--proofs has no proof that the statements charge for");
         let (job, model) = (self.job.clone(), self.model.clone());
-        let proof = ProofArgs { job, model, ..ProofArgs::default() };
+        let proof = ProofArgs { job, model, is_for_bill: true, ..ProofArgs::default() };
         // Without `--answer`, which does not count the gas.
         let args = VerifyArgs { proof, sample: self.sample, json, ..VerifyArgs::default() };
         let directory = ProofDirectory::of_proofs(proofs.to_vec(), inputs)?;

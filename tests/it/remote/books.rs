@@ -8,7 +8,7 @@ use rustix::process::Signal;
 
 use super::relay::read_request;
 use super::{RUN, Trade, charging};
-use crate::support::{Ran, TestNode, wait_until};
+use crate::support::{Ran, TestNode, root, wait_until};
 
 impl Trade {
     pub fn paying() -> Self {
@@ -158,4 +158,23 @@ fn only_a_higher_price_of_its_lane_ends_a_batch() {
         assert_eq!(ran.stderr.contains("has raised its prices"), code == 2);
         trade.check("", 0, "");
     }
+}
+
+#[test]
+fn a_bill_for_a_model_and_for_images_is_checked_at_once() {
+    let trade = Trade::paying();
+    let example = |path| std::fs::read(root().join("examples").join(path)).unwrap();
+    trade.buyer.file("digits.onnx", example("digits/digits.onnx"));
+    trade.buyer.file("other.onnx", example("language/model.onnx"));
+    trade.buyer.file("photos/2.png", example("digits/drawn-2.png"));
+    for job in ["infer digits.onnx photos", "convert photos --to webp"] {
+        let ran = trade.buyer.run(&format!("{job} --proof --out out --on studio --cost-max 50"));
+        assert_eq!(ran.code, 0, "{ran:?}");
+    }
+    trade.buyer.file("may", trade.buyer.run("account statement --on studio").output());
+    let check = "account statement check may --proofs out --inputs photos --model";
+    let [right, wrong] =
+        ["digits", "other"].map(|it| trade.buyer.run(&format!("{check} {it}.onnx")));
+    assert!(right.code == 0 && right.stderr.contains("2 agree"), "{right:?}");
+    assert!(wrong.code != 0 && wrong.stderr.contains("1 agree"), "{wrong:?}");
 }
