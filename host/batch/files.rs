@@ -77,6 +77,9 @@ fn expand_first(
             left_out.print(path);
             if files.len() == before {
                 let (path, extensions) = (path.display(), choices[0].join("`, `."));
+                if choices[0] == ANY {
+                    bail!("no file below `{path}` is an input; name another directory, or files");
+                }
                 bail!("no file below `{path}` has a name that ends in `.{extensions}`");
             }
         } else {

@@ -55,6 +55,10 @@ impl ProofSampling for SampleArgs {
         proof::claims_in(file)
     }
 
+    fn is_requested(&self) -> bool {
+        self.input_directory.is_some()
+    }
+
     fn verify(
         &self,
         proofs: &[PathBuf],
@@ -62,7 +66,7 @@ impl ProofSampling for SampleArgs {
         session: &Self::Verifier,
     ) -> anyhow::Result<ExitStatus> {
         let Some(inputs) = &self.input_directory else { return Ok(ExitStatus::Done) };
-        ensure!(!proofs.is_empty(), "--proofs has no proof that the statements charge for");
+        ensure!(!proofs.is_empty(), "--proofs has no proof that a valid statement charges for");
         let (job, model) = (self.job.clone(), self.model.clone());
         let proof = ProofArgs { job, model, is_for_bill: true, ..ProofArgs::default() };
         // Without `--answer`, which does not count the gas.
@@ -70,7 +74,9 @@ impl ProofSampling for SampleArgs {
         let directory = ProofDirectory::of_proofs(proofs.to_vec(), inputs)?;
         let end = proofs::verify(&args, HeldFiles::default(), Some(directory), session)?;
         if end == ExitStatus::No {
-            print_error("note", &"for a refund, run `node account dispute PROOF FILE --on NAME`");
+            let advice = "for the refund of a false proof, run `node account dispute PROOF FILE \
+                --on NAME`; the dispute of a true one is charged";
+            print_error("note", &advice);
         }
         Ok(end)
     }

@@ -28,6 +28,11 @@ pub trait ProofSampling: clap::Args {
     /// Reads the claims in a proof file of any kind.
     fn claims_in(file: &Path) -> anyhow::Result<Vec<Claim>>;
 
+    /// Returns whether the options ask for any rerun.
+    fn is_requested(&self) -> bool {
+        false
+    }
+
     /// Runs as many of `proofs` again as the options ask for, and prints their verdicts.
     fn verify(
         &self,
@@ -88,12 +93,39 @@ pub fn check<S: ProofSampling>(
         purchases.compare(&statements, Strictness::Lenient, &mut audit);
     }
     print_audit(&audit, json)?;
-    // Other proofs in the directories would dilute the sample.
-    let billed: BTreeSet<&PathBuf> =
-        audit.billed.iter().filter_map(|claim| proofs.files.get(claim)).collect();
-    let billed: Vec<PathBuf> = billed.into_iter().cloned().collect();
-    let sampled = args.sampling.verify(&billed, json, verifier)?;
-    Ok((if audit.problems.is_empty() { sampled } else { ExitStatus::No }, statements))
+    let end = match rerun(&args.sampling, &audit, &proofs, json, verifier) {
+        sampled if audit.problems.is_empty() => sampled?,
+        Ok(_) => ExitStatus::No,
+        // The statement is wrong in any case.
+        Err(error) => {
+            print_error("note", &format_args!("the jobs did not run again: {error:#}"));
+            ExitStatus::No
+        }
+    };
+    Ok((end, statements))
+}
+
+/// Verifies the charged proofs. Others in the directories would dilute the sample.
+fn rerun<S: ProofSampling>(
+    sampling: &S,
+    audit: &StatementAudit,
+    proofs: &SavedProofs,
+    json: bool,
+    verifier: &S::Verifier,
+) -> anyhow::Result<ExitStatus> {
+    let files = || audit.billed.iter().filter_map(|claim| proofs.files.get(claim)).cloned();
+    let distinct: BTreeSet<PathBuf> = files().collect();
+    let end = sampling.verify(&Vec::from_iter(distinct), json, verifier)?;
+    let (all, saved) = (audit.billed.len(), files().count());
+    if saved < all && sampling.is_requested() {
+        let warning = format!(
+            "the gas of {} of {all} charged jobs is not checked, because --proofs lacks their \
+             proofs; add their directories, and buy with --proof",
+            all - saved
+        );
+        print_error("warning", &warning);
+    }
+    Ok(end)
 }
 
 /// Returns the keys that `signers` stand for. A trusted key stands for those before it too.

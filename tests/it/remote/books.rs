@@ -178,3 +178,27 @@ fn a_bill_for_a_model_and_for_images_is_checked_at_once() {
     assert!(right.code == 0 && right.stderr.contains("2 agree"), "{right:?}");
     assert!(wrong.code != 0 && wrong.stderr.contains("1 agree"), "{wrong:?}");
 }
+
+#[test]
+fn a_bills_check_counts_the_jobs_that_it_cannot_rerun() {
+    let trade = Trade::paying();
+    trade.buyer.run("run copy.wat in --out out --on studio --cost-max 50");
+    let statement = trade.buyer.run("account statement --on studio").output();
+    let check = |statement: &str, inputs: &str| {
+        trade.buyer.file("may", statement);
+        let options = format!("--proofs out --module copy.wat --inputs {inputs}");
+        trade.buyer.run(&format!("account statement check may {options}"))
+    };
+    let whole = check(&statement, "in");
+    assert!(whole.code == 0 && !whole.stderr.contains("not checked"), "{whole:?}");
+
+    // The buyer's books still have the claim.
+    std::fs::remove_file(trade.buyer.path("out/0.proof")).unwrap();
+    let partial = check(&statement, "in");
+    assert!(partial.stderr.contains("1 of 6 charged jobs is not checked"), "{partial:?}");
+
+    let changed = check(&statement.replace("first", "other"), "in");
+    assert!(changed.code == 1 && changed.stdout.contains("wrong:"), "{changed:?}");
+    std::fs::create_dir(trade.buyer.path("empty")).unwrap();
+    assert!(check(&statement, "empty").stderr.contains("no file below `empty` is an input"));
+}
