@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Builds the built-in workloads into `dist/`, or checks that `dist/` matches the sources.
+"""Tests the built-in workloads and builds them into `dist/`, or checks that `dist/` matches the sources.
 
 `dist/manifest.toml` pins the toolchains and the flags, because other versions produce other bytes.
 """
@@ -39,6 +39,15 @@ class Builder:
 
     def lint(self, name: str) -> None:
         self.cargo(name, "clippy", "--", "--deny=warnings")
+
+    def test(self, names: list[str]) -> None:
+        """Runs clippy and the unit tests of the workloads and their libraries, natively."""
+        options = ["--locked", *(f"--package={member}" for member in self.workspace.native_members(names))]
+        env = self.env | {"CARGO_TARGET_DIR": str(CACHE / "workloads-native")}
+        # Checkouts share the compiled dependencies, as in `cargo`.
+        run([self.bin / "cargo", "clean", "--workspace"], Failed, HERE, env)
+        run([self.bin / "cargo", "clippy", *options, "--all-targets", "--", "--deny=warnings"], Failed, HERE, env)
+        run([self.bin / "cargo", "test", *options, "--no-fail-fast"], Failed, HERE, env)
 
     def cargo(self, name: str, command: str, *arguments: str) -> Path:
         """Runs a cargo command for a workload, and returns the target directory."""
@@ -141,6 +150,8 @@ def main() -> bool:
     builder.fetch_crates(*([] if arguments.out or arguments.clippy else ["--locked"]))
     if arguments.rebuild:
         return rebuild(builder, names)
+    if not (arguments.out or arguments.clippy):
+        builder.test(names)
     for name in names:
         file = f"{name}.wasm"
         if arguments.clippy:

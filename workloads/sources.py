@@ -77,6 +77,13 @@ class Workspace:
                 files -= set(library_files(script))
         return digest(settings, files, self.root)
 
+    def native_members(self, names: list[str]) -> list[str]:
+        """Returns the members that these workloads reach, and that compile for this machine."""
+        patterns = self.cargo["workspace"]["default-members"]
+        native = {path for pattern in patterns for path in self.root.glob(pattern)}
+        packages = (it for name in names for it in reached(self.lock, self.guests[name]["package"]))
+        return sorted({it["name"] for it in packages if "source" not in it and self.members[it["name"]] in native})
+
     def manifest(self, member: str) -> Table:
         """Returns the parts of a member's manifest that affect its build, with the values that it inherits."""
         manifest = read_toml(self.members[member] / "Cargo.toml")

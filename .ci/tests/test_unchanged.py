@@ -1,7 +1,6 @@
 """CI omits a step only if none of its inputs has changed."""
 
 import os
-import shutil
 import subprocess
 import sys
 import tempfile
@@ -68,31 +67,6 @@ class Unchanged(unittest.TestCase):
                 self.assertEqual(self.ask(), "")
                 self.ask("record")
                 self.assertIn("since a pass", self.ask())
-
-    def test_a_change_selects_the_packages_that_reach_it(self) -> None:
-        for pattern in [".ci/run", "Cargo.toml", "host/*/Cargo.toml", "workloads/Cargo.*", "workloads/*/**/Cargo.toml"]:
-            for file in ROOT.glob(pattern):
-                copy = self.folder / file.relative_to(ROOT)
-                copy.parent.mkdir(parents=True, exist_ok=True)
-                shutil.copy(file, copy)
-        every = self.ask("select", "workloads").replace("--package=", "")
-        self.ask("record", "workloads")
-        self.shell("git add .")
-        for change, expected in [
-            ("touch NOTICES workloads/bin/audio/README.md workloads/bin/onnx/new.rs", ""),
-            ("sed -i 's/opt-level = 1/opt-level = 2/' workloads/Cargo.toml", ""),
-            ("touch workloads/bin/audio/tests.rs", "audio"),
-            ("touch workloads/lib/audio-decode/new.rs", "audio audio-decode hf-settings language mux"),
-            ("touch host/matmul/new.rs", "hf-settings language"),
-            ("""sed -i '/^name = "flac-codec"/a new = 1' workloads/Cargo.lock""", "audio"),
-            ("sed -i 's/overflow-checks = false/overflow-checks = true/' workloads/Cargo.toml", every),
-            ("touch clippy.toml", every),
-        ]:
-            with self.subTest(change):
-                self.shell(f"git checkout -q .; git clean -fq; {change}")
-                selected = self.ask("select", "workloads").replace("--package=", "")
-                self.assertCountEqual(selected.split(), expected.split())
-                self.assertEqual(self.ask("check", "workloads") == "", bool(expected))
 
     def test_a_step_runs_without_history(self) -> None:
         self.shell("echo '## 1.0.0 (abcdef12)' >CHANGELOG.md; touch tests/releases/abcdef12.interface")

@@ -66,3 +66,8 @@ class StaleModules(unittest.TestCase):
                 after = digests(root)
                 (root / file).write_text(original)
                 self.assertEqual({name for name in before if after[name] != before[name]}, set(expected.split()))
+
+    def test_the_build_of_some_module_tests_each_native_package(self) -> None:
+        workspace = Workspace(WORKLOADS)
+        self.assertCountEqual(workspace.native_members(ALL.split()), workspace.members.keys() - {"onnx"})
+        self.assertNotIn("image", workspace.native_members(["audio"]))
