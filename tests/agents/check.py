@@ -84,6 +84,7 @@ if __name__ == "__main__":
             sessions.check(node, Path(npm), copies.check, *checks)
             with node.serving():
                 scripts.check(node)
+                asyncio.run(released.check_version_3(node))
                 comparison.compare(node, every=8)
                 large_tables.check_known(node)
             image.check(node)

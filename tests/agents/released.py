@@ -1,4 +1,4 @@
-"""The packs and the session of the release ae8376b4, which need python-data@2, before and after an update."""
+"""The packs and sessions of releases: ae8376b4 with python-data@2, before and after an update, and 240f7211."""
 
 import json
 import shutil
@@ -54,3 +54,14 @@ async def check(node: Node) -> None:
     await update(node)
     verify(node)
     print("passed: released", flush=True)
+
+
+async def check_version_3(node: Node) -> None:
+    shutil.unpack_archive(ROOT / "tests/releases/240f7211-proofs.tar.gz", node.work / "240f7211")
+    async with connect(node, "--dir", "240f7211/session") as client:
+        text, _ = await run(client, "total + 2 * len(t)")
+        assert text.startswith("2918039504"), text
+    for evidence in "packs/session.zip", "session":
+        verdict = node.output("verify", f"240f7211/{evidence}")
+        assert verdict.startswith("agree"), verdict
+    print("passed: released with python-data@3", flush=True)

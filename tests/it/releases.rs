@@ -2,16 +2,16 @@
 //! `tests/releases/` is a data directory with three receipts, three modules, a rotated key, offers,
 //! three ended tasks, and one task that a kill interrupted.
 
-use std::io::Read as _;
+mod proofs;
+
 use std::process::Command;
 
 use compute_host::prices::{Lane, Settings, SharedBoard};
-use flate2::read::GzDecoder;
 
-use crate::support::{TestNode, Workplace, root, verify_engine};
+use crate::support::{TestNode, Workplace, reserve_port, root, wait_until};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
-const OFFERED_MS: [(&str, u64); 7] = [
+const OFFERED_MS: [(&str, u64); 8] = [
     ("40de36c", 1_797_806_400_000),
     ("4e559fe", 1_797_806_400_000),
     ("994d714", 1_797_927_600_000),
@@ -19,16 +19,18 @@ const OFFERED_MS: [(&str, u64); 7] = [
     ("f98a293d", 1_798_319_000_000),
     ("b7dcbe88", 1_798_514_900_000),
     ("ae8376b4", 1_798_709_700_000),
+    ("240f7211", 1_798_815_000_000),
 ];
 
 /// The version that each release prints.
-const VERSIONS: [(&str, &str); 6] = [
+const VERSIONS: [(&str, &str); 7] = [
     ("4e559fe", "0.1.0"),
     ("994d714", "0.2.0"),
     ("37d1d10b", "0.2.0"),
     ("f98a293d", "0.2.0"),
     ("b7dcbe88", "0.3.0"),
     ("ae8376b4", "0.4.0"),
+    ("240f7211", "0.5.0"),
 ];
 
 /// Result of the module `words` on [`LINES`], from the program that wrote the archive.
@@ -47,25 +49,6 @@ fn unpack(name: &str, here: Workplace) -> Workplace {
         Command::new("tar").args(unpack).arg(archive).current_dir(here.path("")).status();
     assert!(unpacked.unwrap().success());
     here
-}
-
-/// Returns the path of a module of `tests/releases`. Add new ones uncompressed: git has those bytes
-/// already, so they cost nothing.
-fn released_module(here: &Workplace, name: &str) -> String {
-    let plain = root().join(format!("tests/releases/{name}.wasm"));
-    if plain.exists() {
-        return plain.display().to_string();
-    }
-    let gzip = std::fs::File::open(root().join(format!("tests/releases/{name}.wasm.gz")));
-    let mut wasm = Vec::new();
-    GzDecoder::new(gzip.unwrap()).read_to_end(&mut wasm).unwrap();
-    here.file("module.wasm", wasm).display().to_string()
-}
-
-/// Stores a module of `tests/releases`. Its directory is that of the first release that had it.
-fn add_released_module(here: &Workplace, commit: &str, name: &str) {
-    let wasm = released_module(here, &format!("{commit}/{name}"));
-    here.node(["compute", "module", "add", &wasm, "--name", &format!("old-{name}")]).output();
 }
 
 /// Returns the output of a successful command. Messages about former data are allowed.
@@ -120,6 +103,17 @@ fn the_version_is_that_of_no_release() {
         let (_, version) = release.unwrap_or_else(|| panic!("add {commit} to VERSIONS"));
         assert_ne!(env!("CARGO_PKG_VERSION"), version, "raise the version after {commit}");
     }
+}
+
+#[test]
+fn data_of_240f7211_opens_whole() {
+    let tasks = [
+        "f6d005fdfe47edae806da7a75678c9c8",
+        "1cf073cbdbe43488817f318c844915ff",
+        "0d8e03e3f36126447d6aa752f6d833f4",
+        "f972567e340c9d6d602c8355f46c11bd",
+    ];
+    assert_has_proof(&opened_whole("240f7211", tasks));
 }
 
 #[test]
@@ -247,177 +241,6 @@ fn data_of_40de36c_opens_without_its_proofs() {
 }
 
 #[test]
-fn proofs_of_4e559fe_are_validated_and_verified() {
-    let former = written_by("4e559fe");
-    let modules = former.path("node-data/state/modules");
-    let slice = root().join("LICENSE");
-    let here = Workplace::new();
-    for (proof, module, arguments) in [
-        ("words", "e8f7e7b156863809f0bda45a67a8844fac0b4f1dc647a42a5880bde16fd33077", None),
-        (
-            "sort",
-            "e8a77de88fab8600bc328b2aaa1af200267ce35cbc2485023f40d1954ae6e225",
-            Some("--arg=-r"),
-        ),
-    ] {
-        let proof = root().join(format!("tests/releases/{proof}.proof")).display().to_string();
-        let validated = here.node(["compute", "proof", "validate", &proof]);
-        assert_eq!(validated.code, 0, "{validated:?}");
-        // No file of a node enters a job by its path.
-        let module = here
-            .file("module.wasm", std::fs::read(modules.join(format!("{module}.wasm"))).unwrap());
-        let verify = ["compute", "verify", &proof, slice.to_str().unwrap(), "--module"];
-        let verify = verify.into_iter().chain([module.to_str().unwrap()]).chain(arguments);
-        let verified = here.node(verify);
-        assert_eq!(verified.code, 0, "{verified:?}");
-    }
-}
-
-/// Later programs bring other modules, so those of the release are here.
-#[test]
-fn proofs_of_994d714_are_validated_and_verified() {
-    let here = Workplace::sharing_code();
-    let path = |name: &str| root().join(name).display().to_string();
-    for (proof, module, slice, job) in [
-        ("lake", "media", "examples/images/lake.jpg", &["--arg=png 100"][..]),
-        (
-            "seven",
-            "onnx",
-            "examples/digits/drawn-7.png",
-            &["--arg=top=2", "--asset", &format!("model={}", path("examples/digits/digits.onnx"))],
-        ),
-    ] {
-        let proof = path(&format!("tests/releases/{proof}.proof"));
-        let validated = here.node(["compute", "proof", "validate", &proof]);
-        assert_eq!(validated.code, 0, "{validated:?}");
-        let wasm = released_module(&here, &format!("994d714-{module}"));
-        let verify =
-            ["compute", "verify", &proof, &path(slice), "--module", &wasm].map(str::to_owned);
-        let job = job.iter().map(|word| (*word).to_owned());
-        let engines = ["--engines".to_owned(), verify_engine().to_owned()];
-        let verified = here.node(verify.into_iter().chain(job).chain(engines));
-        assert_eq!(verified.code, 0, "{verified:?}");
-    }
-}
-
-/// `tests/language/check.py` has the proof of a language model, which needs the Hub.
-#[test]
-fn proofs_of_37d1d10b_are_verified() {
-    let here = Workplace::sharing_code();
-    let path = |name: &str| root().join("tests/releases/37d1d10b").join(name).display().to_string();
-    let verify = |proof: &str, slice: &str, more: &[&str]| {
-        here.node(
-            [&["compute", "verify", &path(proof), slice, "--engines", verify_engine()], more]
-                .concat(),
-        )
-    };
-    let without = verify("clip.webm.proof", &path("clip.mp4"), &[]);
-    assert!(without.code == 2 && without.stdout.contains("earlier release"), "{without:?}");
-
-    for module in ["media", "sound", "film", "video"] {
-        add_released_module(&here, "37d1d10b", module);
-    }
-    let image = root().join("examples/digits/drawn-7.png").display().to_string();
-    for (proof, slice, more) in [
-        ("drawn-7.webp.proof", image, &[][..]),
-        ("tone.opus.proof", path("tone.mp3"), &["--arg", "opus mono 24k"]),
-        ("clip.webm.proof", path("clip.mp4"), &[]),
-    ] {
-        let verified = verify(proof, &slice, more);
-        assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
-    }
-    let other = verify("clip.webm.proof", &path("clip.mp4"), &["--arg", "mp4 1080"]);
-    assert!(other.code == 2 && other.stdout.contains("another conversion"), "{other:?}");
-}
-
-#[test]
-fn proofs_of_f98a293d_are_verified() {
-    let here = unpack("f98a293d-proofs", Workplace::sharing_code());
-    for file in [
-        "examples/digits/digits.onnx",
-        "examples/digits/drawn-7.png",
-        "tests/releases/37d1d10b/clip.mp4",
-        "tests/releases/37d1d10b/tone.mp3",
-        "tests/vectors/link-v1-command.wasm",
-    ] {
-        let path = root().join(file);
-        here.file(path.file_name().unwrap(), std::fs::read(&path).unwrap());
-    }
-    for file in std::fs::read_dir(root().join("tests/releases/f98a293d")).unwrap() {
-        let name = file.unwrap().file_name().into_string().unwrap();
-        add_released_module(&here, "f98a293d", name.split('.').next().unwrap());
-    }
-    let verify = |proof: &str, more: &[&str]| {
-        let proof = format!("proofs/{proof}.proof");
-        let verify = ["compute", "verify", &proof, "--engines", "winch"];
-        let verified = here.node([&verify, more].concat());
-        assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
-    };
-    for (name, module) in [
-        ("component", "link-v1-command.wasm"),
-        ("exception-values", "exception-values.wat"),
-        ("garbage-collection", "garbage-collection.wat"),
-        ("memory64", "memory64.wat"),
-        ("tail-calls", "tail-calls.wat"),
-    ] {
-        verify(&format!("{name}/words.txt"), &["words.txt", "--module", module, "--arg", "words"]);
-    }
-    verify("prompt.txt", &["prompt.txt", "--model", "tiny.gguf"]);
-    // The module is known to check completions, so the next rule applies.
-    let ran =
-        here.run("verify proofs/prompt.txt.proof prompt.txt --model tiny.gguf --answer words.txt");
-    assert!(ran.stdout.contains("the proof is of another completion"), "{ran:?}");
-    verify("drawn-7.png.json", &["drawn-7.png", "--model", "digits.onnx"]);
-    verify("drawn-7.webp", &["drawn-7.png", "--arg", "webp 20"]);
-    verify("tone.opus", &["tone.mp3", "--arg", "opus mono 24k"]);
-    verify("clip.webm", &["clip.mp4", "--parts", "1"]);
-}
-
-/// When `audio` or `mux` changes, add that of the release to `tests/releases/b7dcbe88`.
-/// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
-#[test]
-fn proofs_of_b7dcbe88_are_verified() {
-    let here = unpack("b7dcbe88-proofs", Workplace::sharing_code());
-    add_released_module(&here, "f98a293d", "image");
-    add_released_module(&here, "b7dcbe88", "language");
-    add_released_module(&here, "b7dcbe88", "video");
-    for (line, argument) in [
-        (
-            "reduced/table.csv.proof table.csv --module word-count-rust.wasm --module sort-lines-c.wasm",
-            None,
-        ),
-        ("joined/table.csv.proof table.csv --module sort-lines-c.wasm", None),
-        ("called/arguments.json.proof arguments.json --module function.wasm", Some("--arg=shout")),
-        ("response.txt --module handler.wasm", None),
-        ("prompt.txt.proof prompt.txt --model experts.gguf", None),
-        ("drawn-7.webp.proof drawn-7.png", Some("--arg=webp 20")),
-        ("tone.opus.proof tone.mp3", Some("--arg=opus mono 24k")),
-        ("clip.webm.proof clip.mp4", None),
-    ] {
-        let line = format!("verify proofs/{line} --engines winch");
-        let verified = here.node(line.split(' ').chain(argument));
-        assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{line}: {verified:?}");
-    }
-}
-
-/// `tests/agents/released.py` verifies the packs that need `python-data`.
-#[test]
-fn packs_and_proofs_of_ae8376b4_are_verified() {
-    let here = unpack("ae8376b4-proofs", Workplace::sharing_code());
-    add_released_module(&here, "ae8376b4", "language");
-    for line in [
-        "packs/job.zip",
-        "packs/directory.zip",
-        "packs/split.zip",
-        "packs/images.zip",
-        "proofs/prompt.txt.proof prompt.txt --model sliding.gguf",
-    ] {
-        let verdict = printed(&here, &format!("verify {line} --engines {}", verify_engine()));
-        assert!(verdict.starts_with("agree") || verdict.contains(": agree"), "{line}: {verdict}");
-    }
-}
-
-#[test]
 fn a_former_receipt_keeps_its_id_and_precedes_new_versions() {
     let here = written_by("ae8376b4");
     let list = || here.run("courier list --json").json();
@@ -429,4 +252,27 @@ fn a_former_receipt_keeps_its_id_and_precedes_new_versions() {
     assert_eq!(send(&[b'1'; 777])["id"], former["id"]);
     assert_eq!(send(b"edited")["was"], "new");
     assert_eq!(send(&[b'1'; 777])["was"], "new");
+}
+
+/// The laptop has pending versions for the office, whose listener it has pinned.
+#[test]
+fn the_couriers_of_240f7211_go_on() {
+    let here = written_by("240f7211-courier");
+    let address = format!("127.0.0.1:{}", reserve_port());
+    let peers = here.path("laptop/state/courier/peers");
+    let text = std::fs::read_to_string(&peers).unwrap();
+    here.file(peers, text.replace("127.0.0.1:7947", &address));
+    let mut serve = here.command(["--data-dir", "office", "serve", "--listen", "127.0.0.1:0"]);
+    serve.args(["--courier-listen", &address, "--inbox", "Inbox"]);
+    let _office = TestNode::spawn(&here, serve);
+
+    let laptop = |line: &str| printed(&here, &format!("--data-dir laptop courier {line}"));
+    assert!(laptop("rewards --json").contains("\"credit\":28,"));
+    laptop("flush");
+    for file in ["report.csv", "sealed.txt", "survey/notes.txt", "survey/logs/b.log"] {
+        let sent = std::fs::read(here.path(file)).unwrap();
+        let received = here.path("Inbox/laptop").join(file);
+        wait_until(file, || std::fs::read(&received).is_ok_and(|bytes| bytes == sent));
+    }
+    laptop("fsck");
 }
