@@ -82,7 +82,7 @@ class Workspace:
         patterns = self.cargo["workspace"]["default-members"]
         native = {path for pattern in patterns for path in self.root.glob(pattern)}
         packages = (it for name in names for it in reached(self.lock, self.guests[name]["package"]))
-        return sorted({it["name"] for it in packages if "source" not in it and self.members[it["name"]] in native})
+        return sorted({it["name"] for it in packages if "source" not in it and self.members.get(it["name"]) in native})
 
     def manifest(self, member: str) -> Table:
         """Returns the parts of a member's manifest that affect its build, with the values that it inherits."""
