@@ -19,6 +19,14 @@ pub const ROOT_TREE: &str = "/";
 /// Name of the asset with the script of a runtime. Like the slice, it is not part of a snapshot.
 pub const SCRIPT_ASSET: &str = "__main__";
 
+/// Name of the input in `/in`, unless the job has another.
+pub const DEFAULT_INPUT_NAME: &str = "slice";
+
+/// The setting that makes `slice` an unlisted second name of the input, in `/in` and in `/out`. It
+/// follows the names of all assets. So each format of a job can carry it, and a release without the
+/// setting refuses the job instead of signing another result.
+pub const INPUT_ALIAS: &str = "/in/slice";
+
 /// Settings of the world, in addition to the arguments, the input and the assets. They are part of
 /// the job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -35,6 +43,7 @@ pub struct WorldSettings {
     /// Name of the input in `/in`.
     pub input_name: String,
     /// Names of the assets in `/assets`, in the order of their indices. One may be [`ROOT_TREE`].
+    /// After those of all assets, `/in/slice` makes `slice` a second name of the input.
     pub asset_names: Vec<String>,
     /// Which bytes are the output of the run.
     pub output: OutputSource,
@@ -116,6 +125,25 @@ pub fn is_asset_name(name: &str) -> bool {
     name == ROOT_TREE || is_file_name(name)
 }
 
+/// Returns whether the `asset_names` of a job have [`INPUT_ALIAS`].
+pub fn has_input_alias(names: &[String]) -> bool {
+    names.last().is_some_and(|name| name == INPUT_ALIAS)
+}
+
+/// Returns the `asset_names` of a job with so many assets, without a valid [`INPUT_ALIAS`].
+pub fn without_input_alias(names: &[String], assets: usize) -> &[String] {
+    if has_input_alias(names) && names.len() == assets + 1 { &names[..assets] } else { names }
+}
+
+impl WorldSettings {
+    /// Gives the input the name of its file, and `slice` as an alias. All assets must have names.
+    #[doc(hidden)]
+    pub fn name_input(&mut self, name: &str) {
+        name.clone_into(&mut self.input_name);
+        self.asset_names.push(INPUT_ALIAS.to_owned());
+    }
+}
+
 impl Default for WorldSettings {
     fn default() -> Self {
         Self {
@@ -124,7 +152,7 @@ impl Default for WorldSettings {
             // 2000-01-01.
             time_unix_ms: 946_684_800_000,
             seed: None,
-            input_name: "slice".to_owned(),
+            input_name: DEFAULT_INPUT_NAME.to_owned(),
             asset_names: Vec::new(),
             output: OutputSource::Stdout,
         }

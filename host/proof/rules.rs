@@ -10,7 +10,9 @@ use compute_meter::QUANTUM;
 use compute_primitives::digest::Digest;
 use compute_primitives::limits::Limits;
 use compute_primitives::outcome::Outcome;
-use compute_primitives::settings::{OutputSource, is_asset_name, is_file_name};
+use compute_primitives::settings::{
+    OutputSource, is_asset_name, is_file_name, without_input_alias,
+};
 
 /// The rule by which a proof contradicts itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,11 +30,11 @@ const RULES: [(&str, ProofRule); 17] = [
     ("a name in it is no file name", |claim, _| {
         let world = &claim.job.world;
         let output = world.output.parse::<OutputSource>();
-        let are_assets_named = world.asset_names.iter().all(|name| is_asset_name(name));
+        let are_assets_named = asset_names(claim).iter().all(|name| is_asset_name(name));
         output.is_ok() && is_file_name(&world.input_name) && are_assets_named
     }),
     ("it names more assets than its job has", |claim, _| {
-        claim.job.world.asset_names.len() <= claim.job.assets.len()
+        asset_names(claim).len() <= claim.job.assets.len()
     }),
     ("the digest and the length of its input contradict each other", |claim, _| {
         is_consistent(claim.job.input)
@@ -91,6 +93,10 @@ const ENGINE_BYTES_MAX: usize = 64;
 
 /// Bytes of a page of WebAssembly memory.
 const PAGE_BYTES: u64 = 1 << 16;
+
+fn asset_names(claim: &Claim) -> &[String] {
+    without_input_alias(&claim.job.world.asset_names, claim.job.assets.len())
+}
 
 /// Checks that the empty blob, and only the empty blob, has the digest of no bytes.
 fn is_consistent(blob: Blob) -> bool {
@@ -161,6 +167,10 @@ mod tests {
         &[
             |claim, _| claim.job.world.input_name = "a/b".to_owned(),
             |claim, _| claim.job.world.asset_names = vec!["..".to_owned()],
+            |claim, _| {
+                claim.job.assets = vec![Digest::of(b"a")];
+                claim.job.world.asset_names = vec!["/in/slice".to_owned()];
+            },
             |claim, _| claim.job.world.output = "file:".to_owned(),
         ],
         &[|claim, _| claim.job.world.asset_names = vec!["a".to_owned()]],

@@ -117,7 +117,7 @@ pub use compute_world::gate::{
 };
 pub use compute_world::input::Input;
 #[doc(hidden)]
-pub use compute_world::interface::{ABI_REVISION, abi_revision_of};
+pub use compute_world::interface::{ABI_REVISION, abi_revision_of, abi_revision_of_world};
 pub use compute_world::interrupt::{ClaimedAmount, InputError};
 pub use compute_world::invocation::Invocation;
 pub use compute_world::limits::HELD_BYTES_MAX;
@@ -130,6 +130,8 @@ pub use compute_world::world::{
     ROOT_TREE, SCRIPT_ASSET, WorldSettings, WorldStart, WorldVersion, is_asset_name, is_file_name,
     read_archive,
 };
+#[doc(hidden)]
+pub use compute_world::world::{DEFAULT_INPUT_NAME, has_input_alias, without_input_alias};
 
 pub use self::compiler::{
     CODE_BYTES_MAX, COMMAND as COMPILE_COMMAND, Compiler, MeterFor, MeteredModule, ModuleOrigin,

@@ -3,7 +3,8 @@
 //! does not call these functions again. Result, gas and log are the same.
 //!
 //! A guest that has learned anything about its input gives no snapshot, nor does one that has read
-//! random bytes of its job. The script of a runtime counts as input.
+//! random bytes of its job. The script of a runtime counts as input, and so does a name of the
+//! input other than the default.
 
 mod memory;
 mod shared;
@@ -28,7 +29,7 @@ use compute_world::invocation::Invocation;
 use compute_world::limits::Limits;
 use compute_world::remarks::{MetLimits, SnapshotObstacle};
 use compute_world::run::{GuestEnd, MemoryLimiter, StoreData};
-use compute_world::world::{SCRIPT_ASSET, World, WorldSettings};
+use compute_world::world::{DEFAULT_INPUT_NAME, SCRIPT_ASSET, World, WorldSettings};
 
 /// Largest memory of a guest whose state is kept, in bytes.
 pub const SNAPSHOT_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
@@ -50,6 +51,7 @@ pub struct SnapshotKey {
     args: Arc<[u8]>,
     /// `None` for the script.
     assets: Vec<Option<Digest>>,
+    /// Without the name of the input, unless that is the default.
     settings: Arc<WorldSettings>,
     limits: Limits,
 }
@@ -59,10 +61,14 @@ impl SnapshotKey {
         let script = invocation.world.settings.asset_names.iter().position(|it| it == SCRIPT_ASSET);
         let digest =
             |(index, asset): (usize, &Asset)| (Some(index) != script).then(|| asset.digest());
+        let mut settings = invocation.world.settings.clone();
+        if settings.input_name != DEFAULT_INPUT_NAME {
+            Arc::make_mut(&mut settings).input_name.clear();
+        }
         Self {
             args: invocation.args.clone(),
             assets: invocation.assets.iter().enumerate().map(digest).collect(),
-            settings: invocation.world.settings.clone(),
+            settings,
             limits: invocation.limits,
         }
     }
@@ -246,8 +252,11 @@ impl Snapshot {
         if !is_worth || tracer.is_some() || decoder.is_some() {
             return None;
         }
+        let knows_name = key.settings.input_name.is_empty()
+            && world.as_ref().is_some_and(|world| world.knows_input_name);
         let obstacle = match () {
             () if input.is_known() => Some(SnapshotObstacle::Slice),
+            () if knows_name => Some(SnapshotObstacle::InputName),
             () if *knows_script => Some(SnapshotObstacle::Script),
             () if world.as_ref().is_some_and(|it| it.knows_job()) => Some(SnapshotObstacle::Random),
             () => (memory.len() as u64 > bytes_max).then_some(SnapshotObstacle::Memory),

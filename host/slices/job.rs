@@ -35,6 +35,7 @@ use crate::sandbox::mapped::is_mapped;
 pub use crate::sandbox::{Asset, HELD_BYTES_MAX};
 use crate::sandbox::{
     OutputSource, Priority, ROOT_TREE, WorldSettings, first_misread, is_asset_name, is_file_name,
+    without_input_alias,
 };
 pub use compute_built_in::{
     AUDIO, BUILT_IN, BuiltInModule, Conventions, IMAGE, LANGUAGE, MUX, ONNX, VIDEO, built_in,
@@ -197,7 +198,7 @@ impl RunSettings {
             bytes if bytes <= max => Ok(()),
             bytes => Err(JobError::TooLong { what, bytes, max }),
         };
-        let names = &self.world.asset_names;
+        let names = without_input_alias(&self.world.asset_names, self.assets.len());
         let input = Some(&self.world.input_name).filter(|name| !is_file_name(name));
         if let Some(name) = input.or_else(|| names.iter().find(|name| !is_asset_name(name))) {
             return Err(JobError::NotAName(name.clone()));

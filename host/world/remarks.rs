@@ -43,6 +43,7 @@ pub enum SnapshotObstacle {
     Memory,
     HiddenState,
     Script,
+    InputName,
 }
 
 impl SnapshotObstacle {
@@ -54,6 +55,7 @@ impl SnapshotObstacle {
             Self::Script => {
                 "`_initialize` has read the asset `__main__` or its length; do that later"
             }
+            Self::InputName => "`_initialize` has looked into `/in`; do that later",
             Self::Random => "`_initialize` has read random bytes; do that later, or give a seed",
             Self::Memory => "the memory after `_initialize` is too large to keep",
             Self::HiddenState => {

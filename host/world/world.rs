@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
 pub use self::changes::{FileChange, TooManyChanges};
-pub(crate) use self::directory::{ContentKind, Inode};
+pub(crate) use self::directory::{ContentKind, Directory, Inode};
 pub use self::errno::{Errno, errno_of, no_result};
 pub(crate) use self::errno::{WasiFailure, WasiResult};
 pub(crate) use self::file_bytes::FileBytes;
@@ -22,7 +22,8 @@ pub(crate) use self::tree::NODES_MAX;
 pub use self::tree::{Content, FILE_BYTES_MAX, Files, ROOT};
 pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
 pub use compute_primitives::settings::{
-    NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name, is_file_name,
+    DEFAULT_INPUT_NAME, NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, WorldSettings,
+    has_input_alias, is_asset_name, is_file_name, without_input_alias,
 };
 pub use compute_primitives::version::WorldVersion;
 
@@ -34,6 +35,9 @@ pub(crate) const DESCRIPTORS_MAX: usize = 1_024;
 
 /// Descriptor of the top directory, which programs find as preopened.
 pub(crate) const PREOPENED: u32 = 3;
+
+/// The directory `/in`, which is created first.
+const INPUT_DIRECTORY: Inode = ROOT + 1;
 
 /// Time that passes with each reading of a clock, in nanoseconds.
 const TICK_NS: u64 = 1_000;
@@ -98,6 +102,9 @@ pub struct World {
     random: Option<blake3::OutputReader>,
     /// Whether the program has called a function for sockets.
     pub is_network_missed: bool,
+    /// Whether the program has listed `/in`, or has looked up a name there.
+    #[serde(skip)]
+    pub knows_input_name: bool,
 }
 
 impl World {
@@ -111,6 +118,7 @@ impl World {
             random_bytes: None,
             random: None,
             is_network_missed: false,
+            knows_input_name: false,
             start,
         };
         // A new tree has space for all of this. A name that cannot be an entry is left out.
@@ -147,9 +155,20 @@ impl World {
     }
 
     /// Returns a copy for another job with the same settings. The program must not know this job.
+    /// The names of the inputs may differ if neither is the default, and the program knows none.
     #[must_use]
     pub fn of_job(&self, start: WorldStart) -> Self {
-        Self { start, random: None, ..self.clone() }
+        let mut world = Self { start, random: None, ..self.clone() };
+        if let Content::Directory(directory) = &mut world.files.node_mut(INPUT_DIRECTORY).content {
+            directory.rename_first(world.start.settings.input_name.as_bytes());
+        }
+        world
+    }
+
+    /// Returns a directory whose entries the program learns.
+    pub(crate) fn read_directory(&mut self, inode: Inode) -> Result<&Directory, Errno> {
+        self.knows_input_name |= inode == INPUT_DIRECTORY;
+        self.files.directory(inode)
     }
 
     /// Gives a deserialized world the root tree among the assets of its job.
@@ -165,8 +184,7 @@ impl World {
         let settings = self.start.settings.clone();
         let directory = self.files.create_directory(ROOT, b"in", now)?;
         let input =
-            self.files.create(directory, settings.input_name.as_bytes(), Content::Input, now);
-        self.files.make_read_only(directory);
+            self.files.create(directory, settings.input_name.as_bytes(), Content::Input, now)?;
         let directory = self.files.create_directory(ROOT, b"assets", now)?;
         for index in 0..assets {
             let number = index.to_string();
@@ -176,9 +194,12 @@ impl World {
             }
         }
         self.files.make_read_only(directory);
-        for name in ["out", "tmp"] {
-            self.files.create_directory(ROOT, name.as_bytes(), now)?;
+        let out = self.files.create_directory(ROOT, b"out", now)?;
+        self.files.create_directory(ROOT, b"tmp", now)?;
+        if has_input_alias(&settings.asset_names) {
+            self.add_aliases(input, out, now)?;
         }
+        self.files.make_read_only(INPUT_DIRECTORY);
         let stdout = match settings.output {
             OutputSource::Stdout => Content::Output,
             OutputSource::File(_) | OutputSource::Tree => Content::Log,
@@ -186,13 +207,25 @@ impl World {
         let stdout = self.files.create_stream(stdout, now);
         let stderr = self.files.create_stream(Content::Log, now);
         for (inode, can_read, can_write) in [
-            (input?, true, false),
+            (input, true, false),
             (stdout, false, true),
             (stderr, false, true),
             (ROOT, true, false),
         ] {
             self.open(Descriptor { inode, position: 0, flags: 0, can_read, can_write })?;
         }
+        Ok(())
+    }
+
+    /// Adds `/in/slice`, and the link to it that a runtime creates in `/out` for a listed input.
+    fn add_aliases(&mut self, input: Inode, out: Inode, now: u64) -> Result<(), Errno> {
+        let name = DEFAULT_INPUT_NAME.as_bytes();
+        if self.start.settings.input_name != DEFAULT_INPUT_NAME {
+            self.files.link(INPUT_DIRECTORY, name, input, now)?;
+            self.files.directory_mut(INPUT_DIRECTORY)?.unlist(name);
+        }
+        self.files.create(out, name, Content::Link([b"../in/", name].concat().into()), now)?;
+        self.files.directory_mut(out)?.unlist(name);
         Ok(())
     }
 

@@ -15,6 +15,8 @@ PROFILES = (
     "558090092ee53641b1a1a1c27cec28d700669c2cb7a27912eb77e40c7f34c1d2",
 )
 WORKLOADS = ("transcode", "inference", "module")
+# A setting that follows the names of all assets: docs/wasi.md.
+INPUT_ALIAS = "/in/slice"
 EMPTY = digest(b"").hex()
 # The fields of a module's job for which no option is given.
 PLAIN_JOB: Fields = {
@@ -60,7 +62,10 @@ def contradiction(proof: Fields) -> str | None:
     world, limits, given = job["world"], job["limits"], job["input"]
     code, failure = proof["outcome"]["code"], proof["outcome"].get("failure")
     memory, memory_limit = proof["observed"]["memory_bytes"], limits["memory_bytes"]
-    names = [name for name in world["asset_names"] if name != "/"]
+    asset_names = world["asset_names"]
+    if asset_names[len(job["assets"]) :] == [INPUT_ALIAS]:
+        asset_names = asset_names[:-1]
+    names = [name for name in asset_names if name != "/"]
     lacked_memory, was_stopped = code == "memory_limit", code not in ("done", "failed")
     is_known = code in OUTCOMES if failure is None else code == "failed" and failure != 0
     id_fits = 0 < len(proof["slice_id"]) <= ID_BYTES_MAX and is_plain(proof["slice_id"], "!")
@@ -72,7 +77,7 @@ def contradiction(proof: Fields) -> str | None:
         (job["workload"] in WORKLOADS, "its workload is unknown"),
         (memory_limit <= MEMORY_BYTES_MAX, "its memory limit is more than WebAssembly can address"),
         (are_names, "a name in it is no file name"),
-        (len(world["asset_names"]) <= len(job["assets"]), "it names more assets than its job has"),
+        (len(asset_names) <= len(job["assets"]), "it names more assets than its job has"),
         (is_consistent(given), "the digest and the length of its input contradict each other"),
         (is_consistent(output), "the digest and the length of its output contradict each other"),
         (

@@ -27,6 +27,7 @@ mod mapped;
 mod scarce;
 mod snapshots;
 mod stored;
+mod input_names;
 
 /// Reads its input through a small window, and writes it out again.
 const COPY: &str = r#"(module

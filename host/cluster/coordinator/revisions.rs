@@ -1,4 +1,4 @@
-//! The revision of the ABI that each module needs of a member.
+//! The revision of the ABI that each run needs of a member.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use tokio::sync::OnceCell;
 use crate::digest::Digest;
 use crate::job::WorkloadGuest;
 use crate::modules::Modules;
-use crate::sandbox::{ABI_REVISION, abi_revision_of};
+use crate::sandbox::{ABI_REVISION, abi_revision_of, abi_revision_of_world};
 use crate::sent_run::RunContents;
 
 /// Modules whose revisions are remembered.
@@ -24,11 +24,12 @@ impl ModuleRevisions {
         Self { modules, known: moka::sync::Cache::new(MODULES_MAX) }
     }
 
-    /// Returns the revision for the module of a run, or the newest if the module cannot be read.
+    /// Returns the revision for a run, or the newest if its module cannot be read.
     pub async fn needed_by(&self, run: &RunContents) -> u32 {
         let known = self.known.get_with(run.job.module, Arc::default);
         let revision = known.get_or_try_init(|| self.read(run)).await;
-        revision.copied().unwrap_or(ABI_REVISION)
+        let of_world = abi_revision_of_world(&run.request.job.settings.world);
+        revision.copied().unwrap_or(ABI_REVISION).max(of_world)
     }
 
     async fn read(&self, run: &RunContents) -> anyhow::Result<u32> {

@@ -297,8 +297,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     ) -> WasiResult<()> {
         self.pay(len.into(), LISTING_GAS + u64::from(len) / ENTRY_BYTES * ENTRY_GAS)?;
         let inode = self.run.world().descriptor(fd)?.inode;
-        let world = self.run.world();
-        let directory = world.files.directory(inode)?;
+        let directory = self.run.world().read_directory(inode)?;
         let mut listed = Vec::with_capacity(len.min(LISTED_BYTES) as usize);
         let own: [(u64, &[u8], Inode, ContentKind); 2] = [
             (0, b".", inode, ContentKind::Directory),

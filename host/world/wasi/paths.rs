@@ -25,6 +25,14 @@ const ONLY_DIRECTORY: u32 = 2;
 const EXCLUSIVE: u32 = 4;
 const TRUNCATE: u32 = 8;
 
+/// The purpose of a path's last name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LastName {
+    Existing,
+    /// The call writes something new there, so an alias gives way.
+    New,
+}
+
 /// The directory entry to which a path resolves.
 struct ResolvedPath {
     parent: Inode,
@@ -69,7 +77,13 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 
     /// Resolves a path that begins at the directory `fd`.
-    fn lookup(&mut self, fd: u32, path: &[u8], is_followed: bool) -> WasiResult<ResolvedPath> {
+    fn lookup(
+        &mut self,
+        fd: u32,
+        path: &[u8],
+        is_followed: bool,
+        last: LastName,
+    ) -> WasiResult<ResolvedPath> {
         let start = self.run.world().descriptor(fd)?.inode;
         self.run.world().files.directory(start)?;
         if path.is_empty() {
@@ -97,8 +111,12 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 _ if name.len() > NAME_BYTES_MAX => return Err(Errno::NameTooLong.into()),
                 _ => {}
             }
-            let node = self.run.world().files.directory(parent)?.find(&name);
             let is_last = rest.is_empty();
+            let directory = self.run.world().read_directory(parent)?;
+            let node = match is_last && last == LastName::New {
+                true => directory.find_listed(&name),
+                false => directory.find(&name),
+            };
             let content = node.map(|node| &self.run.world().files.node(node).content);
             if let Some(Content::Link(target)) = content
                 && (!is_last || is_followed || is_directory)
@@ -125,9 +143,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     /// Resolves the path of an entry to create or to move. A slash at the end of its path does not
     /// lead through a symbolic link.
-    fn lookup_entry(&mut self, fd: u32, path: &[u8]) -> WasiResult<ResolvedPath> {
+    fn lookup_entry(&mut self, fd: u32, path: &[u8], last: LastName) -> WasiResult<ResolvedPath> {
         let name_end = path.iter().rposition(|byte| *byte != b'/').map_or(0, |last| last + 1);
-        let resolved = self.lookup(fd, &path[..name_end], false)?;
+        let resolved = self.lookup(fd, &path[..name_end], false, last)?;
         Ok(ResolvedPath {
             is_directory: resolved.is_directory || name_end < path.len(),
             ..resolved
@@ -178,7 +196,10 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             return Err(Errno::Invalid.into());
         }
         let is_followed = lookup & FOLLOW != 0 && !(is_created && is_exclusive);
-        let resolved = self.lookup(fd, &path, is_followed)?;
+        // SQLite opens an existing database with `CREATE`, for reading and writing.
+        let is_new = is_created && (is_exclusive || is_truncated || rights & READ_RIGHT == 0);
+        let last = if is_new { LastName::New } else { LastName::Existing };
+        let resolved = self.lookup(fd, &path, is_followed, last)?;
         let (can_read, can_write) = (rights & READ_RIGHT != 0, rights & WRITE_RIGHT != 0);
         // Nothing changes if no descriptor is left for the file.
         self.run.world().free_descriptor()?;
@@ -238,7 +259,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     /// Returns the existing node of a path.
     fn found(&mut self, fd: u32, path: &[u8], lookup: u32) -> WasiResult<Inode> {
-        let resolved = self.lookup(fd, path, lookup & FOLLOW != 0)?;
+        let resolved = self.lookup(fd, path, lookup & FOLLOW != 0, LastName::Existing)?;
         let inode = resolved.existing()?;
         if resolved.is_directory && !self.run.world().files.node(inode).is_directory() {
             return Err(Errno::NotDirectory.into());
@@ -264,7 +285,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn path_create_directory(&mut self, fd: u32, ptr: u32, len: u32) -> WasiResult<()> {
         let path = self.path(ptr, len)?;
         self.charge_gas(NODE_GAS)?;
-        let resolved = self.lookup_entry(fd, &path)?;
+        let resolved = self.lookup_entry(fd, &path, LastName::New)?;
         if resolved.node.is_some() {
             return Err(Errno::Exists.into());
         }
@@ -276,7 +297,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn path_remove_directory(&mut self, fd: u32, ptr: u32, len: u32) -> WasiResult<()> {
         let path = self.path(ptr, len)?;
-        let resolved = self.lookup(fd, &path, false)?;
+        let resolved = self.lookup(fd, &path, false, LastName::Existing)?;
         let (parent, name) = resolved.entry()?;
         let inode = resolved.existing()?;
         let world = self.run.world();
@@ -289,7 +310,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn path_unlink_file(&mut self, fd: u32, ptr: u32, len: u32) -> WasiResult<()> {
         let path = self.path(ptr, len)?;
-        let resolved = self.lookup(fd, &path, false)?;
+        let resolved = self.lookup(fd, &path, false, LastName::Existing)?;
         let inode = resolved.existing()?;
         let world = self.run.world();
         if world.files.node(inode).is_directory() {
@@ -312,8 +333,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         new_len: u32,
     ) -> WasiResult<()> {
         let (path, new_path) = (self.path(ptr, len)?, self.path(new_ptr, new_len)?);
-        let from = self.lookup_entry(fd, &path)?;
-        let to = self.lookup_entry(new_fd, &new_path)?;
+        let from = self.lookup_entry(fd, &path, LastName::Existing)?;
+        let to = self.lookup_entry(new_fd, &new_path, LastName::New)?;
         let inode = from.existing()?;
         let world = self.run.world();
         let must_be_directory = from.is_directory || to.is_directory;
@@ -345,7 +366,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             return Err(Errno::Invalid.into());
         }
         let inode = self.found(fd, &path, lookup)?;
-        let to = self.lookup(new_fd, &new_path, false)?;
+        let to = self.lookup(new_fd, &new_path, false, LastName::New)?;
         if to.node.is_some() {
             return Err(Errno::Exists.into());
         }
@@ -379,7 +400,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         if target.is_empty() {
             return Err(Errno::NoEntry.into());
         }
-        let resolved = self.lookup(fd, &path, false)?;
+        let resolved = self.lookup(fd, &path, false, LastName::New)?;
         if resolved.node.is_some() {
             return Err(Errno::Exists.into());
         }
@@ -404,7 +425,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     ) -> WasiResult<()> {
         let path = self.path(ptr, len)?;
         self.pay(target_len.into(), 0)?;
-        let inode = self.lookup(fd, &path, false)?.existing()?;
+        let inode = self.lookup(fd, &path, false, LastName::Existing)?.existing()?;
         let Content::Link(target) = &self.run.world().files.node(inode).content else {
             return Err(Errno::Invalid.into());
         };

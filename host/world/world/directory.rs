@@ -30,7 +30,7 @@ pub struct Directory {
     pub is_read_only: bool,
     /// The entries by their positions, which grow with each new entry.
     entries: BTreeMap<u64, DirectoryEntry>,
-    /// Position and inode of each name.
+    /// Position and inode of each name. An alias is only here, so no listing has it.
     names: HashMap<Box<[u8]>, (u64, Inode)>,
 }
 
@@ -55,9 +55,30 @@ impl Directory {
         self.names.get(name).map(|(_, inode)| *inode)
     }
 
-    /// Adds an entry, whose position is greater than those of all others.
+    /// Does the same, but finds no alias.
+    pub fn find_listed(&self, name: &[u8]) -> Option<Inode> {
+        let (position, _) = self.names.get(name)?;
+        self.entries.get(position).map(|entry| entry.inode)
+    }
+
+    /// Turns an entry into an alias.
+    pub fn unlist(&mut self, name: &[u8]) {
+        if let Some((position, _)) = self.names.get(name) {
+            self.entries.remove(position);
+        }
+    }
+
+    /// Gives the first entry a name that is free, as if it had been created with that.
+    pub fn rename_first(&mut self, name: &[u8]) {
+        if let Some((position, entry)) = self.entries.iter_mut().next() {
+            self.names.remove(&std::mem::replace(&mut entry.name, name.into()));
+            self.names.insert(name.into(), (*position, entry.inode));
+        }
+    }
+
+    /// Adds an entry, whose position is greater than those of all others. It replaces an alias.
     pub fn insert(&mut self, position: u64, entry: DirectoryEntry) -> Result<(), Errno> {
-        if self.names.contains_key(&entry.name) {
+        if self.find_listed(&entry.name).is_some() {
             return Err(Errno::Exists);
         }
         self.names.insert(entry.name.clone(), (position, entry.inode));

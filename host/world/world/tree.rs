@@ -145,7 +145,7 @@ impl Files {
         }
     }
 
-    fn directory_mut(&mut self, inode: Inode) -> Result<&mut Directory, Errno> {
+    pub(super) fn directory_mut(&mut self, inode: Inode) -> Result<&mut Directory, Errno> {
         match &mut self.node_mut(inode).content {
             Content::Directory(directory) if directory.is_read_only => Err(Errno::ReadOnly),
             Content::Directory(directory) => Ok(directory),
@@ -268,17 +268,17 @@ impl Files {
         let inode = self.directory_mut(from)?.find(name).ok_or(Errno::NoEntry)?;
         self.directory_mut(to)?;
         let is_directory = self.movable(inode)?;
-        if let Some(replaced) = self.directory(to)?.find(new_name) {
-            if replaced == inode {
-                return Ok(());
-            }
+        if self.directory(to)?.find(new_name) == Some(inode) {
+            return Ok(());
+        }
+        if let Some(replaced) = self.directory(to)?.find_listed(new_name) {
             match (is_directory, self.movable(replaced)?) {
                 (true, false) => return Err(Errno::NotDirectory),
                 (false, true) => return Err(Errno::IsDirectory),
                 _ => {}
             }
         }
-        if self.directory(to)?.find(new_name).is_some() {
+        if self.directory(to)?.find_listed(new_name).is_some() {
             if is_directory {
                 self.remove_directory(to, new_name, now)?;
             } else {

@@ -35,6 +35,7 @@ pub(super) fn reactor(initialize: &str, run: &str) -> String {
         ("wasi_snapshot_preview1", "clock_time_get", "i32 i64 i32", "i32"),
         ("wasi_snapshot_preview1", "fd_filestat_get", "i32 i32", "i32"),
         ("wasi_snapshot_preview1", "fd_read", "i32 i32 i32 i32", "i32"),
+        ("wasi_snapshot_preview1", "fd_readdir", "i32 i32 i32 i64 i32", "i32"),
         ("wasi_snapshot_preview1", "fd_seek", "i32 i64 i32 i32", "i32"),
         ("wasi_snapshot_preview1", "fd_write", "i32 i32 i32 i32", "i32"),
         ("wasi_snapshot_preview1", "path_filestat_get", "i32 i32 i32 i32 i32", "i32"),

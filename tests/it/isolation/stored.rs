@@ -68,3 +68,13 @@ fn a_changed_or_foreign_snapshot_is_replaced() {
     assert!(is_restored(cache.path(), 1, 2, |_| ()));
     assert!(!is_restored(cache.path(), 2, 3, |_| ()));
 }
+
+#[test]
+fn all_names_of_inputs_share_one_stored_snapshot() {
+    let cache = tempfile::tempdir().unwrap();
+    for (slice, name) in (0..).zip(["a.csv", "b.csv", "c.csv"]) {
+        let named = |run: &mut Invocation| Arc::make_mut(&mut run.world.settings).name_input(name);
+        assert_eq!(is_restored(cache.path(), 1, slice, named), slice > 0);
+    }
+    assert_eq!(fs::read_dir(cache.path().join("snapshots")).unwrap().count(), 1);
+}

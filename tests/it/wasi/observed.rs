@@ -219,8 +219,8 @@ impl<'a> ObservedRun<'a> {
     }
 
     /// Runs the calls. Adds them to `text`, with their results and their gas.
-    fn write(&self, version: WorldVersion, text: &mut String) {
-        let settings = WorldSettings {
+    fn write(&self, version: WorldVersion, has_alias: bool, text: &mut String) {
+        let mut settings = WorldSettings {
             version,
             environment: b"LANG=C\0EMPTY=".to_vec(),
             time_unix_ms: 1_000_000_000_123,
@@ -229,6 +229,9 @@ impl<'a> ObservedRun<'a> {
             asset_names: vec!["weights".to_owned(), ROOT_TREE.to_owned()],
             ..WorldSettings::default()
         };
+        if has_alias {
+            settings.name_input("data.csv");
+        }
         let assets = [Asset::new(&b"the weights"[..]), Asset::new(tree())];
         let ended = run_with(&self.list.wat(), &settings, b"the slice", &assets);
         let (output, told) = ended.output.split_at(ended.output.len() - self.list.told);
@@ -290,7 +293,7 @@ fn observe(version: WorldVersion) {
             }
         }
         if !run.calls.is_empty() {
-            run.write(version, &mut now);
+            run.write(version, part.starts_with("# With the alias"), &mut now);
         }
         now.push('\n');
     }
