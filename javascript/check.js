@@ -141,7 +141,8 @@ async function jobChecker(/** @type {WebAssembly.Module} */ code) {
       if (read.verdict) throw new FormatError(read.why);
       // JSON.parse rounds a 64-bit seed, so that two jobs could seem the same.
       const exact = JSON.parse(new TextDecoder().decode(response()).replace(/"(?:[^"\\]|\\.)*"|(-?\d+)/g, quoteNumber));
-      return { ...read, settings: JSON.stringify({ ...exact.proof.job, input: null }) };
+      const { job } = exact.proof;
+      return { ...read, settings: JSON.stringify({ ...job, input: null, world: { ...job.world, input_name: null } }) };
     },
     run: (files, onProgress, onRead) => run(code, files, onProgress, onRead),
   };

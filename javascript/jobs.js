@@ -5,7 +5,7 @@
  * @typedef {import('./index.js').Files & { joinedArgs?: Uint8Array, environment?: Uint8Array }} JobFiles
  *   arguments and environment may also be the bytes that the proof names
  * @typedef {{ proof: import('./index.js').Proof, module_is_included: boolean, settings: string }} SignedJob
- *   `settings` is equal for jobs that differ only in their inputs
+ *   `settings` is equal for jobs that differ only in their inputs and the names of these
  * @typedef {object} JobChecker checks of single jobs
  * @property {import('./layout.js').Layout} layout
  * @property {(bytes: Uint8Array) => string} digest

@@ -59,6 +59,8 @@ export class SplitProof {
     this.jobs = this.proofs.map(checker.read);
     this.parts = this.jobs.slice(0, parts.length).map((job) => job.proof);
     this.reduce = this.jobs.at(parts.length)?.proof;
+    /** The names under which the guest has seen the parts: one, or that of each file. */
+    this.inputNames = new Set(this.parts.map((part) => part.job.world.input_name));
     /** The last asset of the reduce step. */
     this.lengths = new TextEncoder().encode(this.parts.map((part) => `${part.output.bytes}\n`).join(''));
     /** Arguments and assets that the steps name by digest. */
@@ -69,7 +71,9 @@ export class SplitProof {
   contradiction() {
     if (this.jobs.some((job) => job.proof.outcome.code !== 'done')) return 'one of its steps has failed';
     const jobs = new Set(this.jobs.slice(0, this.parts.length).map((job) => job.settings));
-    if (jobs.size > 1) return 'its parts are not all of the same job';
+    if (jobs.size > 1 || this.inputNames.size > Math.max(this.rules.length, 1)) {
+      return 'its parts are not all of the same job';
+    }
     if (this.reduce && this.reduce.job.assets.at(-1) !== this.digest(this.lengths)) {
       return 'its reduce step has not read the outputs of its parts';
     }
@@ -89,12 +93,18 @@ export class SplitProof {
     let bytesLeft = Math.min(named, CONTENT_BYTES_MAX);
     for (const [index, { name, bytes }] of inputs.entries()) {
       const rule = rules[index];
+      const baseName = name.slice(name.lastIndexOf('/') + 1).normalize();
+      const ownName = rule ? baseName.replace(/(?<=.)\.gz$/, '') : baseName;
       try {
         const content = rule ? await contentOf(bytes, bytesLeft) : bytes;
         bytesLeft -= content.length;
         for (const pieces of rule ? new RecordFile(content, rule).parts(this.partBytes) : [[bytes]]) {
           if (this.digest(assemble(pieces)) !== parts.at(slices.length)?.job.input.blake3) {
             return `part ${slices.length + 1}, of \`${name}\`, is not what the proof has read`;
+          }
+          const seen = parts[slices.length].job.world.input_name;
+          if (this.inputNames.size > 1 && seen.normalize() !== ownName) {
+            return `the guest has seen \`${name}\` under the name \`${seen}\``;
           }
           slices.push(pieces);
         }

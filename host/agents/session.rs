@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
@@ -186,12 +186,7 @@ pub async fn run_on(
     request: BatchRequest,
     slice: &Path,
 ) -> anyhow::Result<RunAnswer> {
-    run_file(client, request, file_of(tool, std::path::absolute(slice)?)).await
-}
-
-fn file_of(tool: &str, copy: PathBuf) -> BatchFile {
-    let copy = Some(Binary::of_path(copy));
-    BatchFile { path: Binary::of_path(tool.into()), copy, known_output: None, parts: Vec::new() }
+    run_file(client, request, BatchFile::new(tool.into(), Some(std::path::absolute(slice)?))).await
 }
 
 /// Returns whether a job has failed because the node could not open its slice.
@@ -290,7 +285,10 @@ impl PreparedStep {
         let is_remote = matches!(client.client, BatchClient::Remote(_));
         if !is_remote && let Some(slice) = self.slice(Journal::list_slice).await? {
             // A node of 0.4.0 ignores the parts, and cannot read this directory as a slice.
-            let file = BatchFile { parts: slice.parts.clone(), ..file_of(RUN_PYTHON, "/".into()) };
+            let file = BatchFile {
+                parts: slice.parts.clone(),
+                ..BatchFile::new(RUN_PYTHON.into(), Some("/".into()))
+            };
             match run_file(client, request.clone(), file).await {
                 // If a part is damaged, the copy fails too, and names the file and the remedy.
                 Err(error) if is_of_slice(&error) => {}

@@ -1,7 +1,7 @@
 //! Files that are not taken into a job, and the notes about them.
 
 use std::collections::HashMap;
-use std::path::Path;
+use std::path::PathBuf;
 
 use compute_interface::terminal::print_error;
 
@@ -17,36 +17,50 @@ pub struct LeftOut {
     pub special: Vec<String>,
     /// Visible files whose names have other extensions than those of slices.
     pub others: Vec<String>,
+    /// Files and directories whose names begin with a dot.
+    pub hidden: Vec<String>,
+    pub directory_links: Vec<String>,
+    pub excluded: Vec<String>,
 }
 
 impl LeftOut {
-    /// Prints a note for each reason.
-    pub fn print(&self, top: &Path) {
+    pub fn print(&self, subject: &str) {
+        self.notes(subject).iter().for_each(|note| print_error("note", note));
+    }
+
+    /// Returns a note for each reason.
+    pub(crate) fn notes(&self, subject: &str) -> Vec<String> {
+        let mut notes = Vec::new();
         for (paths, reason) in [
             (&self.data, "the files of a node never enter a job"),
             (&self.special, "a job has only files, directories and links"),
             (&self.others, "they have other extensions; name them to include them"),
+            (&self.hidden, "hidden files and directories need --hidden"),
+            (&self.directory_links, "a link to a directory is followed only if it is named"),
+            (&self.excluded, "a pattern of --exclude matches"),
         ] {
-            if paths.is_empty() {
-                continue;
+            if !paths.is_empty() {
+                notes.push(format!("{subject} is taken without {}: {reason}", first_of(paths)));
             }
-            let named: Vec<String> =
-                paths.iter().take(NAMED_MAX).map(|path| format!("`{path}`")).collect();
-            let more = match paths.len().saturating_sub(NAMED_MAX) {
-                0 => String::new(),
-                more => format!(" and {more} more"),
-            };
-            let (named, top) = (named.join(", "), top.display());
-            print_error("note", &format_args!("`{top}` is taken without {named}{more}: {reason}"));
         }
+        notes
+    }
+}
+
+/// Names the first paths, and counts the others.
+pub fn first_of(paths: &[String]) -> String {
+    let named = paths[..paths.len().min(NAMED_MAX)].join("`, `");
+    match paths.len().saturating_sub(NAMED_MAX) {
+        0 => format!("`{named}`"),
+        more => format!("`{named}` and {more} more"),
     }
 }
 
 /// Counts files by their extensions, the most frequent first: `12 .nef, 3 .pdf`.
-pub fn count_by_extension(paths: &[String]) -> String {
+pub fn count_by_extension(paths: &[PathBuf]) -> String {
     let mut counts: HashMap<String, usize> = HashMap::new();
     for path in paths {
-        let extension = Path::new(path).extension().unwrap_or_default().to_string_lossy();
+        let extension = path.extension().unwrap_or_default().to_string_lossy();
         *counts.entry(extension.to_lowercase()).or_default() += 1;
     }
     let mut counts: Vec<(String, usize)> = counts.into_iter().collect();
@@ -71,7 +85,7 @@ mod tests {
     #[test]
     fn files_are_counted_by_their_extensions() {
         let paths = ["a.nef", "b/c.NEF", "b.pdf", "README", "d.a", "e.b", "f.c", "g.d", "h.d"];
-        let counted = count_by_extension(&paths.map(str::to_owned));
+        let counted = count_by_extension(&paths.map(PathBuf::from));
         assert_eq!(counted, "2 .d, 2 .nef, 1 without an extension, 1 .a, 1 .b, 2 more");
     }
 }

@@ -1,6 +1,6 @@
 //! Machinery of the commands that run a workload on many files: `run`, `convert` and `infer`.
 //!
-//! `files` and `lists` find the inputs, [`execute`] runs them in the running node or in this
+//! `inputs` and `lists` find the inputs, [`execute`] runs them in the running node or in this
 //! process, and `new_files` writes the results. The modules are in reading order, and each uses
 //! only those above it.
 
@@ -11,8 +11,10 @@ mod made_files;
 mod session;
 /// Notes about files in a directory that a command skips.
 pub mod left_out;
-/// Input files.
 pub mod files;
+pub mod inputs;
+pub mod earlier_results;
+pub mod result_names;
 /// `--files-from` and `--files0-from`.
 mod lists;
 /// Copies of inputs from pipes.

@@ -150,6 +150,12 @@ impl NewFiles {
         Ok(())
     }
 
+    /// Fails if [`NewFiles::write`] would not replace what is at `path`.
+    pub fn check_write(&self, path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
+        let occupant = self.occupant(path, Some(NewContent::File(bytes)));
+        occupant.map(drop).with_context(|| format!("cannot write `{}`", path.display()))
+    }
+
     /// Creates a file that [`NewFiles::place`] moves to `path` when it is finished.
     pub fn begin(&self, path: &Path) -> anyhow::Result<NamedTempFile> {
         let (shown, remedy) = (path.display(), self.remedy);

@@ -16,9 +16,10 @@ use compute_base::blocking::blocking;
 use compute_base::process;
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::print_error;
-use compute_sandbox::{Confinement, Priority};
+use compute_sandbox::{Confinement, Priority, has_input_alias};
 use compute_slices::batch::{
     AssetSource, Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
+    SliceReport,
 };
 use compute_slices::job::built_in_named;
 use compute_slices::policy_warning::PolicyWarning;
@@ -171,13 +172,15 @@ fn results_of_node(
     let (results, received) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         let mut reader = EventReader::default();
+        let names_inputs = request.files.iter().any(|file| file.input_name.is_some());
         let sent = node.follow(&request, tokio::io::empty(), |event| {
             is_compiling.store(event == BatchEvent::Compiling, Ordering::Relaxed);
             if let BatchEvent::Warning(warning) = &event {
                 warning.print();
             }
             if let Some(part) = reader.read(event).transpose() {
-                drop(results.send(part.map_err(|message| anyhow::anyhow!(message))));
+                let part = part.map_err(|message| anyhow::anyhow!(message));
+                drop(results.send(if names_inputs { part.and_then(with_name) } else { part }));
             }
         });
         tokio::select! {
@@ -187,4 +190,16 @@ fn results_of_node(
         }
     });
     stream::unfold(received, |mut received| async { Some((received.recv().await?, received)) })
+}
+
+/// Refuses the result of a node that has ignored the name of the input.
+fn with_name(part: BatchPart) -> anyhow::Result<BatchPart> {
+    if let BatchPart::Ended(SliceReport { result: Ok(answer), .. }) = &part {
+        anyhow::ensure!(
+            has_input_alias(&answer.result.proof.job().world.asset_names),
+            "the running node is older than 0.6.0, and cannot show a script the names of its \
+            files; restart it, or give --input-name"
+        );
+    }
+    Ok(part)
 }

@@ -54,15 +54,8 @@ impl Spool {
 
     /// Returns the files of a batch. Those from pipes have copies, of at most `bytes_max` bytes.
     pub fn batch(&mut self, files: &[PathBuf], bytes_max: u64) -> anyhow::Result<Vec<BatchFile>> {
-        let file = |file: &PathBuf| {
-            let copy = self.copy_of(file, bytes_max)?.map(Binary::of_path);
-            Ok(BatchFile {
-                path: Binary::of_path(file.clone()),
-                copy,
-                known_output: None,
-                parts: Vec::new(),
-            })
-        };
+        let file =
+            |file: &PathBuf| Ok(BatchFile::new(file.clone(), self.copy_of(file, bytes_max)?));
         files.iter().map(file).collect()
     }
 

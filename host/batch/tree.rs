@@ -61,7 +61,7 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
         }
         plain(bytes, &mut left_out)
     };
-    left_out.print(path);
+    left_out.print(&format!("`{}`", path.display()));
     tree.with_context(context)
 }
 

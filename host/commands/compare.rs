@@ -16,6 +16,7 @@ use crate::verify::print_verdict_text;
 use crate::{ExitStatus, guest, print_error};
 use compute_base::process::cores;
 use compute_base::quantity::{counts, duration};
+use compute_batch::inputs::InputFilter;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{FileLists, NewFiles, Session, Spool};
 use compute_compare::{
@@ -42,6 +43,8 @@ pub struct CompareArgs {
     guests: Vec<PathBuf>,
     #[command(flatten)]
     lists: FileLists,
+    #[command(flatten)]
+    filter: InputFilter,
     /// Also compare with the results in this directory, such as those of `run --out`; for one
     /// input, also a file
     #[arg(long, value_name = "DIR|FILE")]
@@ -131,7 +134,7 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
     let comparison = Comparison {
         verifier,
         expected,
-        guests: args.compared_guests(&inputs, verifier, session, &mut spool)?,
+        guests: args.compared_guests(verifier, session, &mut spool)?,
         inputs,
         aspects,
         threads: args.jobs.unwrap_or_else(cores),
@@ -179,13 +182,12 @@ impl CompareArgs {
     ) -> anyhow::Result<Option<ExpectedResults>> {
         let Some(path) = &self.expected else { return Ok(None) };
         let copy = spool.copy_of(path, u64::MAX)?;
-        let inputs = inputs.iter().map(|input| &*input.name).collect();
         ExpectedResults::open(path, copy.as_ref().unwrap_or(path), inputs).map(Some)
     }
 
     /// Returns a writer that replaces nothing that the comparison has read.
     fn new_files(&self, of: &Comparison<'_>, session: &Session, remedy: &'static str) -> NewFiles {
-        let mut read: Vec<&Path> = of.inputs.iter().map(|input| &*input.name).collect();
+        let mut read: Vec<&Path> = of.inputs.iter().map(|input| &*input.file.source).collect();
         read.extend(self.guests.iter().map(PathBuf::as_path));
         read.extend(self.job.assets().map(|(_, path)| path));
         read.extend(of.expected.iter().flat_map(ExpectedResults::files));

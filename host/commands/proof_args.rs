@@ -3,9 +3,11 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use clap::Args;
 
 use crate::{guest, print_error};
+use compute_batch::inputs::InputFilter;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, Spool};
 use compute_sandbox::OutputSource;
@@ -33,6 +35,8 @@ pub struct ProofArgs {
     /// beside the proof]
     #[arg(long = "output", value_name = "PATH")]
     pub outputs: Vec<PathBuf>,
+    #[command(flatten)]
+    pub filter: InputFilter,
     /// The required signer: a public key, the name of a trusted key, or `self` for this node
     #[arg(long, alias = "signer", value_name = "KEY|NAME")]
     pub key: Option<String>,
@@ -79,6 +83,10 @@ impl ProofArgs {
         session: &Session,
         spool: &mut Spool,
     ) -> anyhow::Result<HeldFiles> {
+        ensure!(
+            !self.filter.is_given() || paths.len() > 2 || paths[1..].iter().any(|it| it.is_dir()),
+            "--hidden and --exclude select among inputs; name their directory after the results"
+        );
         let (sources, outputs): (Vec<_>, Vec<_>) =
             self.outputs.iter().cloned().partition(|output| source_in(output).is_some());
         for source in sources.iter().filter(|source| source.exists()).map(|it| it.display()) {
@@ -87,7 +95,12 @@ impl ProofArgs {
         }
         let bytes_max = session.node.config()?.slice_bytes_max;
         let proof = spool.copy_of(&paths[0], bytes_max)?.unwrap_or_else(|| paths[0].clone());
-        Ok(HeldFiles { proof, inputs: spool.files(&paths[1..])?, outputs: spool.files(&outputs)? })
+        Ok(HeldFiles {
+            proof,
+            inputs: spool.files(&paths[1..])?,
+            filter: self.filter.clone(),
+            outputs: spool.files(&outputs)?,
+        })
     }
 }
 

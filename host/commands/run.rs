@@ -26,9 +26,13 @@ use super::{ExitStatus, print_error, runtime};
 use compute_agents::known::{PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::binary::Binary;
+use compute_batch::earlier_results::skip_results;
+use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
 use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool, files};
-use compute_sandbox::{OutputSource, WorldSettings, is_file_name};
+use compute_batch::result_names::ResultPlaces;
+use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool};
+use compute_layout::ResultLayout;
+use compute_sandbox::{OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest, GuestSource};
 use compute_slices::job::{SliceId, USER_NAMES, built_in_named};
 use compute_slices::modules::ModuleName;
@@ -44,6 +48,8 @@ pub struct RunArgs {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     lists: FileLists,
+    #[command(flatten)]
+    filter: InputFilter,
     /// The guest to run [default: the workload that the file's name begins with]
     #[arg(long, value_parser = PossibleValuesParser::new(USER_NAMES.map(with_alias)))]
     workload: Option<String>,
@@ -76,8 +82,9 @@ pub struct RunArgs {
     #[arg(long, value_name = "ID")]
     id: Option<SliceId>,
     /// Write each proof to DIR as the slice's name followed by `.proof`, and the guest's output
-    /// with `.output`; an image or audio file also gets the extension of its format. A slice with
-    /// an error leaves existing files unchanged. `-` prints only the outputs
+    /// with `.output`; an image or audio file also gets the extension of its format. If names are
+    /// equal, the directories of the slices are mirrored. A slice with an error leaves
+    /// existing files unchanged. `-` prints only the outputs
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Run each failed slice again on this machine, and print its backtrace [default: only the
@@ -178,20 +185,15 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         "--invoke needs a component; name it first, or by --module"
     );
     args.choose_printer()?;
-    let mut step = args.step(session)?;
+    let step = args.step(session)?;
     let named = args.lists.named(&args.paths)?;
     let program = step.script.clone().or_else(|| step.module.clone().map(PathBuf::from));
     if let Some(program) = program.filter(|_| named.is_empty()) {
         ensure!(!args.split.is_given(), "--split and --reduce need an input file");
+        ensure!(!args.filter.is_given(), "--hidden and --exclude need inputs; name a directory");
         let mut spool = Spool::default();
-        let copy = Some(Binary::of_path(spool.empty()?));
-        let slice = BatchFile {
-            path: Binary::of_path(program.clone()),
-            copy,
-            known_output: None,
-            parts: Vec::new(),
-        };
-        return run_slices(&args, step, &[program], vec![slice], spool, session);
+        let slice = BatchFile::new(program.clone(), Some(spool.empty()?));
+        return run_slices(&args, step, &[InputFile::named(&program)], vec![slice], spool, session);
     }
     if args.split.is_given() {
         let scratch = args.printer.is_for_stdout().then(tempfile::tempdir).transpose();
@@ -201,46 +203,39 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     }
     // A file's name need only say something if it selects the guest.
     let has_guest = step.module.is_some() || args.workload.is_some();
-    let mut files = if has_guest {
-        files::expand_or_all(&named, files::SLICES)?
-    } else {
-        files::expand(&named, files::SLICES)?
-    };
+    let wanted = if has_guest { WantedFiles::SlicesOrAll } else { WantedFiles::SLICES };
+    let mut files = args.filter.select(&named, wanted)?;
     if let Some(out) = &args.out {
-        files::skip_results(&mut files, &named, out)?;
+        skip_results(&mut files, &named, out)?;
     }
     ensure!(!(files.len() > 1 && args.printer.is_for_stdout() && args.asks_for_tree()), ONE_TREE);
     if args.id.is_some() && files.len() != 1 {
         anyhow::bail!("--id names one slice, but {} are given", files.len());
     }
-    if let ([only], Some(_)) = (files.as_slice(), &step.runtime) {
-        let name = only.file_name().and_then(|name| name.to_str());
-        let name = name.filter(|name| only.is_file() && is_file_name(name)).map(str::to_owned);
-        step.inputs.world.input_name = step.inputs.world.input_name.take().or(name);
-    }
     let mut spool = Spool::default();
-    let slices = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
+    let mut slices = spool.batch(&sources_of(&files), session.node.config()?.slice_bytes_max)?;
+    for (slice, file) in slices.iter_mut().zip(&files) {
+        slice.input_name = step.sees_file_names().then(|| file.guest_name.clone());
+    }
     run_slices(&args, step, &files, slices, spool, session)
 }
 
 fn run_slices(
     args: &RunArgs,
     step: JobStep,
-    files: &[PathBuf],
+    files: &[InputFile],
     slices: Vec<BatchFile>,
     mut spool: Spool,
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
     ensure!(args.runtime.is_none() || args.python.is_some(), "--runtime needs --python");
-    if let Some(out) = &args.out {
-        files::check_distinct(files, files::make_output_directory(out)?)?;
-    }
+    let places = args.out.as_deref().map(|out| result_places(out, files)).transpose()?;
     let mut request = BatchRequest { files: slices, ..request(args, &step, session)? };
     if let Some(function) = &args.invoke {
         guest::link(&mut request, session)?;
         guest::check_invocable(&request, function, session)?;
     }
-    let mut reporter = RunReporter::new(args, &step, files, &request, session);
+    let mut reporter = RunReporter::new(args, &step, files, places, &request, session);
     batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
@@ -292,15 +287,19 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
     })
 }
 
+fn result_places(out: &Path, files: &[InputFile]) -> anyhow::Result<ResultPlaces> {
+    ResultPlaces::prepare(out, files, |stem| vec![ResultLayout::named(stem).proof()])
+}
+
 /// Returns the writer of results, which replaces nothing that the steps read.
 fn new_files<'a>(
-    slices: &'a [PathBuf],
+    slices: &'a [InputFile],
     steps: impl IntoIterator<Item = &'a JobStep>,
     session: &Session,
 ) -> NewFiles {
     let of_steps = steps.into_iter().flat_map(|step| {
         step.inputs.assets().map(|(_, path)| path).chain(step.module.as_ref().map(Path::new))
     });
-    let read = slices.iter().map(PathBuf::as_path).chain(of_steps);
+    let read = slices.iter().map(|slice| slice.source.as_path()).chain(of_steps);
     NewFiles::new(session.made_files(), read, "choose another directory with --out")
 }

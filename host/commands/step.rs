@@ -64,6 +64,11 @@ impl JobStep {
         step
     }
 
+    /// Returns whether the guest sees each input under the name of its file.
+    pub fn sees_file_names(&self) -> bool {
+        self.runtime.is_some() && self.inputs.world.input_name.is_none()
+    }
+
     /// Returns whether the script or an argument contains a text.
     pub fn mentions(&self, text: &str) -> bool {
         self.script.as_deref().is_some_and(|script| text_of(script).contains(text))

@@ -1,6 +1,5 @@
 //! `Comparison`: guests and inputs, and the runs of all guests on any of these.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use compute_rerun::{EngineJob, SliceSource, Verifier};
@@ -8,19 +7,13 @@ use compute_sandbox::digest::Digest;
 use indicatif::ProgressBar;
 
 use crate::expected::ExpectedResults;
-use crate::guest::{ComparedGuest, DEFAULT_SEED, HiddenInputs, run_jobs};
+use crate::guest::{ComparedGuest, ComparedInput, DEFAULT_SEED, HiddenInputs, run_jobs};
 use crate::judgement::Judgement;
 use crate::result::{Aspect, GuestResult, KnownFiles, NoResult, SideResult, WorldUse};
 use crate::schedule::in_chunks;
 
 /// Bytes of code from which a guest is compiled beforehand, and not by each thread.
 const PRECOMPILED_BYTES_MIN: u64 = 256 << 10;
-
-pub struct ComparedInput {
-    /// The path as its user wrote it.
-    pub name: PathBuf,
-    pub slice: SliceSource,
-}
 
 pub struct Comparison<'a> {
     pub verifier: &'a Verifier,
@@ -82,7 +75,8 @@ impl Comparison<'_> {
     }
 
     pub(crate) fn job(&self, guest: &ComparedGuest, trial: Trial) -> EngineJob {
-        guest.job(self.inputs[trial.input].slice.clone(), trial.hidden)
+        let input = &self.inputs[trial.input];
+        guest.job(&input.file, input.slice.clone(), trial.hidden)
     }
 
     pub(crate) fn begin_phase(&self, name: &'static str, steps: usize) {
@@ -97,7 +91,7 @@ impl Comparison<'_> {
         self.begin_phase("guests compiled", self.guests.len());
         for guest in &self.guests {
             if guest.code_bytes() >= PRECOMPILED_BYTES_MIN && self.inputs.len() > 1 {
-                let job = guest.job(SliceSource::Bytes([].into()), hidden);
+                let job = guest.job(&self.inputs[0].file, SliceSource::Bytes([].into()), hidden);
                 self.verifier.run(&EngineJob { runs: 0, ..job });
             }
             self.bar.inc(1);
@@ -134,7 +128,7 @@ impl Comparison<'_> {
             return Some(Err(NoResult::Failed("it is of another seed or time".to_owned())));
         }
         let result =
-            expected.read(&self.inputs[trial.input].name, &self.guests[0].settings, &self.aspects);
+            expected.read(&self.inputs[trial.input], &self.guests[0].settings, &self.aspects);
         Some(result.map_err(|error| NoResult::Failed(format!("{error:#}"))))
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_batch::inputs::{InputFilter, WantedFiles};
 use compute_batch::{files, tree};
 use compute_proof::{JSON_BYTES_MAX, Job, SliceProof};
 use compute_rerun::{ChangedFile, FileChange};
@@ -14,7 +15,7 @@ use compute_sandbox::{
 };
 use compute_slices::job::RunSettings;
 
-use crate::guest::DEFAULT_SEED;
+use crate::guest::{ComparedInput, DEFAULT_SEED};
 use crate::result::{Aspect, GuestResult, KnownFiles, PRINTED, ResultHash, WorldUse, written};
 
 /// No run has a longer output than a guest's whole memory.
@@ -28,11 +29,14 @@ pub struct ExpectedResults {
     by_stem: HashMap<PathBuf, Vec<PathBuf>>,
     /// Paths without an extension that several inputs have, such as `a` for `a.csv` and `a.json`.
     shared_stems: HashSet<PathBuf>,
+    result_names: HashSet<PathBuf>,
 }
 
 impl ExpectedResults {
     /// `path` is `name`, or the copy of a pipe.
-    pub fn open(name: &Path, path: &Path, inputs: HashSet<&Path>) -> anyhow::Result<Self> {
+    pub fn open(name: &Path, path: &Path, inputs: &[ComparedInput]) -> anyhow::Result<Self> {
+        let result_names = inputs.iter().map(|input| input.result_name.clone()).collect();
+        let inputs: HashSet<_> = inputs.iter().map(|input| &input.file.source).collect();
         let name = name.display().to_string();
         path.metadata().with_context(|| format!("cannot open --expected `{name}`"))?;
         let is_empty = path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
@@ -42,23 +46,35 @@ impl ExpectedResults {
             "--expected `{name}` is one file, and there are several inputs; name a directory"
         );
         let mut by_stem: HashMap<_, Vec<_>> = HashMap::new();
-        for file in files::expand(&[path.to_owned()], files::ANY)? {
-            by_stem.entry(file.with_extension("")).or_default().push(file);
+        let all = InputFilter::default().with_hidden();
+        for file in all.search(&[path.to_owned()], WantedFiles::All)?.files {
+            by_stem.entry(file.source.with_extension("")).or_default().push(file.source);
         }
         let mut stems = HashSet::new();
         let mut shared_stems = HashSet::new();
         for input in inputs {
             shared_stems.extend(stems.replace(input.with_extension("")));
         }
-        Ok(Self { name, path: path.to_owned(), by_stem, shared_stems })
+        Ok(Self { name, path: path.to_owned(), by_stem, shared_stems, result_names })
     }
 
     pub fn files(&self) -> impl Iterator<Item = &Path> {
         self.by_stem.values().flatten().map(PathBuf::as_path)
     }
 
+    /// Returns the names that the result of `input` may have, in the order of the search.
+    fn names_of(&self, input: &ComparedInput) -> Vec<PathBuf> {
+        let own = &input.result_name;
+        let path = input.file.source.components().filter(|it| matches!(it, Component::Normal(_)));
+        // For `in/a/x.csv`, the results may be in `in/a`, in `a`, or at the top.
+        let ends = (0..path.clone().count()).map(|skipped| path.clone().skip(skipped).collect());
+        let mirrored = (own.iter().count() > 1).then(|| own.clone());
+        let is_free = |name: &PathBuf| name == own || !self.result_names.contains(name);
+        mirrored.into_iter().chain(ends).filter(is_free).collect()
+    }
+
     /// Returns the path of the output for `input`. An empty output with a proof has no file.
-    fn find(&self, input: &Path) -> anyhow::Result<PathBuf> {
+    fn find(&self, input: &ComparedInput) -> anyhow::Result<PathBuf> {
         if !self.path.is_dir() {
             let is_proof = self.path.extension() == Some("proof".as_ref());
             return Ok(if is_proof {
@@ -67,13 +83,11 @@ impl ExpectedResults {
                 self.path.clone()
             });
         }
-        let itself = input.canonicalize().ok();
+        let source = &input.file.source;
+        let itself = source.canonicalize().ok();
         let is_other = |path: &&PathBuf| path.exists() && path.canonicalize().ok() != itself;
-        let names: Vec<_> =
-            input.components().filter(|name| matches!(name, Component::Normal(_))).collect();
-        // For `in/a/x.csv`, the results may be in `in/a`, in `a`, or at the top.
-        for skipped in 0..names.len() {
-            let path = self.path.join(names[skipped..].iter().collect::<PathBuf>());
+        for name in self.names_of(input) {
+            let path = self.path.join(name);
             let output = path.with_added_extension("output");
             if output.exists() || path.with_added_extension("proof").exists() {
                 let plain = path.with_added_extension("expected");
@@ -87,7 +101,7 @@ impl ExpectedResults {
             let with_stem = |stem: &Path| self.by_stem.get(stem).map_or(&[][..], Vec::as_slice);
             // `x.csv.out`, `x.csv` and `x.out`.
             let same_name = std::slice::from_ref(&path);
-            let is_shared = self.shared_stems.contains(&input.with_extension(""));
+            let is_shared = self.shared_stems.contains(&source.with_extension(""));
             let same_stem = if is_shared { &[] } else { with_stem(&path.with_extension("")) };
             for found in [with_stem(&path), same_name, same_stem] {
                 match found.iter().filter(is_other).collect::<Vec<_>>()[..] {
@@ -110,7 +124,7 @@ impl ExpectedResults {
     /// Reads the result for `input`. Without a proof, it is that of a guest that has succeeded.
     pub(crate) fn read(
         &self,
-        input: &Path,
+        input: &ComparedInput,
         job: &RunSettings,
         compared: &[Aspect],
     ) -> anyhow::Result<GuestResult> {

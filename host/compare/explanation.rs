@@ -75,7 +75,7 @@ impl Comparison<'_> {
 
     /// Runs a trial again on these sides. The first two are diffed.
     pub(crate) fn explain(&self, trial: Trial, sides: &[usize], why: String) -> Explanation {
-        let input = &self.inputs[trial.input].name;
+        let input = &self.inputs[trial.input].file.source;
         let result = |side: &usize| match self.guest_of(*side) {
             Some(guest) => Some(self.with_contents(self.job(guest, trial))),
             None => self.expected_of(trial),
@@ -140,7 +140,7 @@ impl Comparison<'_> {
         };
         let gas_max = gas.saturating_mul(CANDIDATE_GAS_FACTOR).max(CANDIDATE_GAS_MIN);
         let job = |guest: &ComparedGuest, bytes: &[u8]| {
-            let mut job = guest.job(SliceSource::Bytes(bytes.into()), trial.hidden);
+            let mut job = guest.job(&input.file, SliceSource::Bytes(bytes.into()), trial.hidden);
             job.inputs.settings.limits.gas = guest.settings.limits.gas.min(gas_max);
             job
         };
@@ -160,10 +160,10 @@ impl Comparison<'_> {
         });
         let [old, new] = [old, new].map(|guest| self.with_contents(job(guest, &shrunk.bytes)).ok());
         let (old, new) = old.zip(new).context("a run on the shrunk input has failed")?;
-        let name = if input.name == Path::new("-") { None } else { input.name.file_name() };
+        let is_stdin = input.file.source == Path::new("-");
         Ok(ShrunkInput {
             path: None,
-            name: name.unwrap_or("stdin".as_ref()).into(),
+            name: if is_stdin { "stdin".into() } else { input.result_name.clone() },
             bytes: shrunk.bytes,
             is_minimal: shrunk.is_minimal,
             diff: diff(&old, &new, &mismatch.aspects),

@@ -1,12 +1,13 @@
 //! `ComparedGuest`: a guest with its job, and the commands that repeat its runs.
 
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use compute_base::program;
 use compute_base::text::printable;
+use compute_batch::inputs::InputFile;
 use compute_rerun::{
     Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
 };
@@ -34,9 +35,18 @@ impl HiddenInputs {
     }
 }
 
+pub struct ComparedInput {
+    pub file: InputFile,
+    /// The name that `run --out` gives to its result.
+    pub result_name: PathBuf,
+    pub slice: SliceSource,
+}
+
 pub struct ComparedGuest {
     pub guest: NamedGuest,
     pub settings: RunSettings,
+    /// Whether it sees each input under the name of its file.
+    pub sees_file_names: bool,
     pub timeout_ms: Option<u64>,
     /// The engine of all inputs.
     pub engine: EngineKind,
@@ -50,11 +60,20 @@ impl ComparedGuest {
         SectionBytes::of(self.guest.wasm()).code
     }
 
-    pub(crate) fn job(&self, slice: SliceSource, hidden: HiddenInputs) -> EngineJob {
+    /// `slice` has the content of `file`, or stands in for it.
+    pub(crate) fn job(
+        &self,
+        file: &InputFile,
+        slice: SliceSource,
+        hidden: HiddenInputs,
+    ) -> EngineJob {
         let mut settings = self.settings.clone();
         let world = Arc::make_mut(&mut settings.world);
         world.seed = Some(hidden.seed);
         world.time_unix_ms = hidden.time_unix_ms;
+        if self.sees_file_names {
+            world.name_input(&file.guest_name);
+        }
         let inputs = JobInputs { slice, settings, timeout_ms: self.timeout_ms };
         let job = EngineJob::new(self.engine, &self.guest.module, &inputs, 1);
         EngineJob { window: None, observes: Some(Detail::Digests), ..job }

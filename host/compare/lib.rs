@@ -25,10 +25,10 @@ mod report;
 mod matrix;
 mod doctor;
 
-pub use self::comparison::{ComparedInput, Comparison};
+pub use self::comparison::Comparison;
 pub use self::doctor::{Diagnosis, doctor};
 pub use self::expected::ExpectedResults;
-pub use self::guest::ComparedGuest;
+pub use self::guest::{ComparedGuest, ComparedInput};
 pub use self::matrix::{Cell, Matrix, RunCount};
 pub use self::report::{ComparisonReport, JUNIT_START, ReportOptions};
 pub use self::result::Aspect;

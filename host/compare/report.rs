@@ -164,7 +164,7 @@ impl Comparison<'_> {
             Verdict::Agree
         };
         InputVerdict {
-            input: self.inputs[record.trial.input].name.display().to_string(),
+            input: self.inputs[record.trial.input].file.source.display().to_string(),
             is_rejected: judgement.agrees() && record.sides.iter().flatten().all(|it| !it.is_done),
             verdict,
         }
@@ -172,7 +172,7 @@ impl Comparison<'_> {
 
     fn edit_warning(&self, records: &[TrialRecord]) -> Option<String> {
         let mut edited = records.iter().filter(|it| it.sides[0].is_some_and(|side| side.is_edited));
-        let first = self.inputs[edited.next()?.trial.input].name.display();
+        let first = self.inputs[edited.next()?.trial.input].file.source.display();
         let inputs = counted(1 + edited.count() as u64, "input");
         Some(format!(
             "for {inputs}, such as `{first}`, the expected file is not the output of the proof \
@@ -183,7 +183,7 @@ impl Comparison<'_> {
     fn add_dependence(&self, dependence: &Dependence, report: &mut ComparisonReport) {
         let Dependence { side, on, trial } = *dependence;
         let guest = self.side_names().swap_remove(side);
-        let input = self.inputs[trial.input].name.display().to_string();
+        let input = self.inputs[trial.input].file.source.display().to_string();
         let [first, other] = [self.hidden(), trial.hidden].map(|values| on.option(values));
         let mut warning = format!(
             "the result of {guest} depends on the {}: for `{input}`, it differs between {first} \

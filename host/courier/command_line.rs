@@ -2,7 +2,6 @@
 
 mod mounts;
 mod changes;
-mod exclude;
 mod folder;
 mod source;
 mod seal;

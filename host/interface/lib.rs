@@ -44,3 +44,4 @@ pub mod event_stream;
 pub mod color;
 pub mod terminal;
 pub mod table;
+pub mod exclude;

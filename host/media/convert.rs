@@ -20,6 +20,7 @@ use self::targets::{NewFile, Source, Sources};
 use self::videos::NewVideo;
 use compute_base::digest::Digest;
 use compute_batch::files::make_output_directory;
+use compute_batch::inputs::InputFilter;
 use compute_batch::{
     self as batch, BatchArgs, BatchProgress, BatchReporter, FileEnd, FileLists, FilesSummary,
     NewFiles, Session, Spool,
@@ -38,6 +39,8 @@ pub struct ConvertArgs {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     lists: FileLists,
+    #[command(flatten)]
+    filter: InputFilter,
     /// The output: a format or a file name, then options, such as `webp 800`, `jpg 300x200
     /// fit=cover`, `small.avif 480 quality=60`, `opus mono 24k` or `webm 720 from=10s to=25s`;
     /// repeat it for several outputs
@@ -85,7 +88,7 @@ pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStat
     let paths = args.lists.named(&args.paths)?;
     let to_stdout = args.is_for_stdout(MediaKind::of(&args.to, &paths)?);
     let out = args.out.as_deref().filter(|_| !to_stdout);
-    let sources = Sources::find(&paths, out, &args.to)?;
+    let sources = Sources::find(&paths, &args.filter, out, &args.to)?;
     let kind = sources.kind;
     let files: Vec<PathBuf> = sources.iter().map(|source| source.file.clone()).collect();
     if let Err(failure) = names::check(&args.to, kind) {
@@ -96,7 +99,10 @@ pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStat
         NewFiles::new(session.made_files(), read, "choose another directory with --out");
     match to_stdout {
         true => args.check_stdout(&files)?,
-        false => sources.check_places(&new_files)?,
+        false => {
+            sources.check_places(&new_files)?;
+            sources.warn_of_earlier(out);
+        }
     }
     // Nobody should pay for outputs that cannot be written. Without `--on`, a read-only directory
     // of finished outputs is no error.

@@ -18,6 +18,8 @@ use crate::model::{self, Model};
 use crate::store::Models;
 use crate::transformers::ModelKind;
 use compute_base::quantity::counts;
+use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
+use compute_batch::result_names::ResultPlaces;
 use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool, files};
 use compute_interface::terminal::ExitStatus;
 use compute_slices::batch::BatchRequest;
@@ -59,8 +61,11 @@ pub struct InferArgs {
     paths: Vec<PathBuf>,
     #[command(flatten)]
     lists: FileLists,
+    #[command(flatten)]
+    filter: InputFilter,
     /// Print the inputs and outputs of an ONNX model instead
     #[arg(long, conflicts_with_all = ["paths", "files_from", "files0_from", "out", "top"])]
+    #[arg(conflicts_with_all = ["hidden", "exclude"])]
     describe: bool,
     /// Print the N classes with the highest scores
     #[arg(long, value_name = "N", value_parser = counts::<u32>(1..=u32::MAX.into()))]
@@ -125,23 +130,24 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
         None => ONNX_INPUTS,
     };
     let mut spool = Spool::default();
-    let files = match args.describe {
-        true => vec![spool.empty()?],
-        false => files::expand(&args.lists.named(&args.paths)?, extensions)?,
+    let wanted = WantedFiles::WithExtension(extensions);
+    let found = match args.describe {
+        true => vec![InputFile::named(&spool.empty()?)],
+        false => args.filter.select(&args.lists.named(&args.paths)?, wanted)?,
     };
+    let files = sources_of(&found);
     if args.is_table() && args.out.is_none() && files.len() > 1 {
         bail!("several tables need a directory; name one with --out");
     }
     if args.is_subtitles() && args.out.is_none() && !args.batch.json && files.len() > 1 {
         bail!("the subtitles of several files need a directory; name one with --out");
     }
-    if let Some(out) = &args.out {
-        files::check_distinct(&files, files::make_output_directory(out)?)?;
-    }
+    let places = args.out.as_ref().map(|out| ResultPlaces::prepare(out, &found, output::paths));
+    let places = places.transpose()?;
     let read = files.iter().chain(model.assets.iter().map(|(_, path)| path)).map(PathBuf::as_path);
     let new_files =
         NewFiles::new(session.made_files(), read, "choose another directory with --out");
-    let mut reporter = InferReporter::new(args, files.len(), new_files, &model);
+    let mut reporter = InferReporter::new(args, files.len(), places, new_files, &model);
     reporter.check_places(&files)?;
     let mut inputs = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
     for (input, file) in inputs.iter_mut().zip(&files) {

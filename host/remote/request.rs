@@ -1,4 +1,5 @@
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Request;
@@ -6,6 +7,7 @@ use axum::http::header::ACCEPT;
 use compute_interface::body::FormWriter;
 use compute_interface::query;
 use compute_proof::Job;
+use compute_sandbox::has_input_alias;
 use compute_slices::job::{JobSpec, LimitsChoice, PolicyChoice, SliceId};
 use serde_json::json;
 
@@ -28,6 +30,17 @@ pub struct RemoteJob {
 }
 
 impl RemoteJob {
+    /// Returns the job for a remote that lacks the alias of the input; `None` if it needs none.
+    pub fn without_alias(&self) -> Option<Self> {
+        if !has_input_alias(&self.expected.world.asset_names) {
+            return None;
+        }
+        let mut job = self.clone();
+        Arc::make_mut(&mut job.spec.settings.world).asset_names.pop();
+        job.expected = job.spec.on(job.expected.input);
+        Some(job)
+    }
+
     /// Returns the request for `POST /v1/slices`. The slice is read while it is sent.
     pub async fn request(&self, accept: &'static str) -> anyhow::Result<Request<Body>> {
         let mut form = FormWriter::new()?;

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use anyhow::{Context as _, bail};
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::digest_of;
+use compute_interface::terminal::print_error;
 use compute_proof::{Blob, SliceProof};
 use compute_slices::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceReport};
 use compute_slices::job::{RunRequest, SliceError};
@@ -51,6 +52,8 @@ pub struct SellerRunner {
     requests: Semaphore,
     /// The error that ends the command. No job is sent after it.
     stopped: Mutex<Option<anyhow::Error>>,
+    /// Whether the remote has refused the alias of an input.
+    lacks_alias: AtomicBool,
 }
 
 /// One slice, with the choices of its batch.
@@ -72,7 +75,8 @@ impl SellerRunner {
         let (auditor, audited, stopped) = Default::default();
         // No owner: the requests belong to one command.
         let requests = Semaphore::new(parallel);
-        Self { session, local, audit, auditor, audited, parallel, requests, stopped }
+        let lacks_alias = AtomicBool::new(false);
+        Self { session, local, audit, auditor, audited, parallel, requests, stopped, lacks_alias }
     }
 
     /// Returns the gas limit of a sample, if the funds may run out within one of so many files.
@@ -171,7 +175,7 @@ impl SellerRunner {
             bail!("--audit needs the model on this machine; store it with `node model add`");
         }
         let is_wanted = |output: &Digest| batch.with_output && known_output != Some(*output);
-        let error = match self.exchange(&job, is_wanted, is_audited).await {
+        let error = match self.exchange_with_any_release(&job, is_wanted, is_audited).await {
             Ok(report) => return Ok(report),
             Err(error) => error.context(format!("`{}`", file.display())),
         };
@@ -187,6 +191,34 @@ impl SellerRunner {
                 bail!("{:#}", stopped.get_or_insert(error))
             }
         }
+    }
+
+    /// Omits the alias of the input for a remote that lacks it. Most scripts do not need it.
+    async fn exchange_with_any_release(
+        &self,
+        job: &RemoteJob,
+        is_wanted: impl Fn(&Digest) -> bool + Copy,
+        is_audited: bool,
+    ) -> anyhow::Result<SliceReport> {
+        let Some(plain) = job.without_alias() else {
+            return self.exchange(job, is_wanted, is_audited).await;
+        };
+        if !self.lacks_alias.load(Ordering::Relaxed) {
+            match self.exchange(job, is_wanted, is_audited).await {
+                // `job_of` has checked all other names.
+                Err(error) if code_of(&error) == Some("no_file_name") => {}
+                exchanged => return exchanged,
+            }
+        }
+        if !self.lacks_alias.swap(true, Ordering::Relaxed) {
+            let warning = format!(
+                "the remote `{}` is older than 0.6.0, so the script finds each file only under its \
+                own name; if it reads `/in/slice`, add `--input-name slice`",
+                self.session.seller.node.name
+            );
+            print_error("warning", &warning);
+        }
+        self.exchange(&plain, is_wanted, is_audited).await
     }
 
     async fn exchange(

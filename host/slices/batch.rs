@@ -3,6 +3,7 @@
 
 mod ready;
 mod in_order;
+mod events;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,8 +12,8 @@ use std::sync::Arc;
 use futures_util::future::Either;
 use futures_util::{Stream, stream};
 use serde::{Deserialize, Serialize};
-use tokio::sync::mpsc::{self, error::SendError};
 
+pub use self::events::{EventReader, send_answer};
 use self::in_order::in_order;
 pub use self::ready::ReadySlice;
 use self::ready::slice_failure;
@@ -26,14 +27,11 @@ use crate::job::{
 use crate::modules::ModulesError;
 use crate::policy_warning::PolicyWarning;
 use crate::runner::{
-    CacheSource, RunAnswer, RunError, RunPart, RunProgress, RunResult, StreamingRun, WorkloadRunner,
+    CacheSource, RunAnswer, RunError, RunPart, RunProgress, StreamingRun, WorkloadRunner,
 };
 use crate::sandbox::{Priority, WorldSettings};
 pub use compute_interface::event_stream::Failure;
 use compute_interface::event_stream::{LongOperation, RawBytes};
-
-/// Size of one piece of an output in the events.
-const PIECE_BYTES: usize = 32 << 10;
 
 /// The files to run, and the parameters that they share. Paths must be absolute if another process
 /// reads them.
@@ -145,6 +143,21 @@ pub struct BatchFile {
     /// Files whose concatenation replaces `copy`. Not for a remote; a node of 0.4.0 ignores them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<SlicePart>,
+    /// The name for [`WorldSettings::name_input`]. A node of 0.5.0 ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_name: Option<String>,
+}
+
+impl BatchFile {
+    pub fn new(path: PathBuf, copy: Option<PathBuf>) -> Self {
+        Self {
+            path: Binary::of_path(path),
+            copy: copy.map(Binary::of_path),
+            known_output: None,
+            parts: Vec::new(),
+            input_name: None,
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -388,58 +401,4 @@ fn ended(
     let certificate = agreement.map(|agreement| runner.certify(agreement).to_bytes());
     let result = ran.map_err(|error| slice_failure(file, &error));
     BatchPart::Ended(SliceReport { result, certificate, timeout_log: progress.timeout_log() })
-}
-
-/// Sends the result of a slice as events, until the receiver is gone.
-pub async fn send_answer(
-    answer: RunAnswer,
-    certificate: Option<Vec<u8>>,
-    event_of: fn(Vec<u8>) -> BatchEvent,
-    events: &mpsc::Sender<BatchEvent>,
-) -> Result<(), SendError<BatchEvent>> {
-    let RunAnswer { result, source } = answer;
-    for piece in result.output.as_deref().unwrap_or_default().chunks(PIECE_BYTES) {
-        events.send(event_of(piece.to_vec())).await?;
-    }
-    let has_output = result.output.is_some();
-    let (proof, log) = (Binary(result.proof.to_bytes()), Binary(result.log.clone()));
-    let certificate = certificate.map(Binary);
-    events.send(BatchEvent::Ran { proof, source, log, has_output, certificate }).await
-}
-
-/// Reads the parts of a batch from its events.
-#[derive(Default)]
-pub struct EventReader {
-    output: Vec<u8>,
-}
-
-impl EventReader {
-    /// Adds an event, and returns a part when it is complete. `Err` says why the node's events are
-    /// not valid.
-    pub fn read(&mut self, event: BatchEvent) -> Result<Option<BatchPart>, String> {
-        Ok(match event {
-            BatchEvent::Output { piece } => {
-                self.output.extend(piece.0);
-                None
-            }
-            BatchEvent::RawOutput(piece) => {
-                self.output.extend_from_slice(piece.content());
-                None
-            }
-            BatchEvent::Ran { proof, source, log, has_output, certificate } => {
-                let output = std::mem::take(&mut self.output);
-                let result = RunResult::from_wire(&proof.0, has_output.then_some(output), log.0);
-                let result = result.map_err(|error| error.to_string())?.into();
-                let result = Ok(RunAnswer { result, source });
-                let certificate = certificate.map(|certificate| certificate.0);
-                let timeout_log = String::new();
-                Some(BatchPart::Ended(SliceReport { result, certificate, timeout_log }))
-            }
-            BatchEvent::NotRun { failure, timeout_log } => {
-                Some(BatchPart::Ended(SliceReport { timeout_log, ..failure.into() }))
-            }
-            BatchEvent::Written { piece } => Some(BatchPart::Written(piece.0)),
-            BatchEvent::Compiling | BatchEvent::Warning(_) => None,
-        })
-    }
 }

@@ -21,6 +21,8 @@ pub struct SplitInput {
     /// Name in messages.
     pub name: String,
     pub path: PathBuf,
+    /// The name under which the guest sees its parts, unless the job decides that.
+    pub guest_name: Option<String>,
     /// `None` if the file is one part.
     pub rule: Option<RecordRule>,
 }
@@ -59,6 +61,11 @@ impl CutInputs {
             cut().with_context(|| format!("cannot split `{}`", input.name))?;
         }
         Ok(Self { inputs, part_bytes, parts, stamps })
+    }
+
+    /// Returns the file of a part.
+    pub fn input_of(&self, index: usize) -> &SplitInput {
+        &self.inputs[self.parts[index].input]
     }
 
     /// Returns the name of a part in messages.

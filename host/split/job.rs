@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 
-use crate::cut::CutInputs;
+use crate::cut::{CutInputs, SplitInput};
 use crate::driver::{FormerOutputs, PartDriver, PartEvent, PartPlan, PlannedPart, ReadyPart};
 use crate::part_files::PartFiles;
 use crate::proof::SplitProof;
@@ -23,9 +23,11 @@ pub trait PartSteps: Sync {
     /// Returns an empty backlog at the node that runs the steps.
     fn backlog(&self) -> JobBacklog;
 
-    /// Runs the map step on the file `slice`. If its output is `known`, the result may lack it.
+    /// Runs the map step on the file `slice`, a part of `input`. If its output is `known`, the
+    /// result may lack it.
     fn map(
         &self,
+        input: &SplitInput,
         name: &str,
         slice: &Path,
         known: Option<Digest>,
@@ -120,7 +122,8 @@ impl<S: PartSteps> PartPlan for MapPlan<'_, S> {
 
     async fn run(&self, index: usize, part: &ReadyPart) -> anyhow::Result<RunAnswer> {
         let name = self.cut.name_of(index);
-        let answer = self.steps.map(&name, &part.slice, part.known_output).await?;
+        let input = self.cut.input_of(index);
+        let answer = self.steps.map(input, &name, &part.slice, part.known_output).await?;
         if !answer.result.outcome.is_done() {
             let cut = self.cut.clone();
             let lines = blocking(move || cut.lines_of(index)).await?;

@@ -1,6 +1,7 @@
 //! `SplitProof`: the proofs of all steps of a job, and what is needed to check that they fit
 //! together. Nothing else in it needs a signature, because the signed digests depend on it.
 
+use std::collections::HashSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -91,13 +92,24 @@ impl SplitProof {
             .collect()
     }
 
+    /// Returns the names under which the guest has seen the parts: one, or that of each file.
+    pub fn input_names(&self) -> HashSet<&str> {
+        self.parts.iter().map(|part| &*part.job().world.input_name).collect()
+    }
+
     /// Checks that the steps belong together, as far as that needs no file.
     pub fn check_steps(&self) -> anyhow::Result<()> {
         ensure!(self.proofs().all(|it| it.outcome().is_done()), "one of its steps has failed");
         let first = self.parts[0].job();
-        let is_same =
-            |part: &SliceProof| Job { input: first.input, ..part.job().clone() } == *first;
-        ensure!(self.parts.iter().all(is_same), "its parts are not all of the same job");
+        let is_same = |part: &SliceProof| {
+            let mut job = Job { input: first.input, ..part.job().clone() };
+            job.world.input_name.clone_from(&first.world.input_name);
+            job == *first
+        };
+        ensure!(
+            self.parts.iter().all(is_same) && self.input_names().len() <= self.rules.len().max(1),
+            "its parts are not all of the same job"
+        );
         let lengths = Digest::of(&self.lengths());
         ensure!(
             self.reduce.as_ref().is_none_or(|it| it.job().assets.last() == Some(&lengths)),

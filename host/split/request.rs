@@ -96,7 +96,7 @@ impl CutChoice {
             })?;
             let path = content.as_ref().map_or(source, |it| it.file.path()).to_owned();
             let rule = Some(self.rule.by_name(INPUT_NAME));
-            let input = SplitInput { name: INPUT_NAME.to_owned(), path, rule };
+            let input = SplitInput { name: INPUT_NAME.to_owned(), path, guest_name: None, rule };
             let cut = CutInputs::of(vec![input], self.part_bytes)?;
             let summary = cut.summary(0)?;
             let mut warnings = cut.warnings(self.rule)?;
@@ -217,6 +217,7 @@ impl PartSteps for OrderSteps<'_> {
 
     async fn map(
         &self,
+        _input: &SplitInput,
         name: &str,
         slice: &Path,
         known: Option<Digest>,
@@ -231,6 +232,8 @@ impl PartSteps for OrderSteps<'_> {
         let mut settings =
             RunSettings { args: own.args, limits: own.limits, ..self.order.map.settings.clone() };
         let names = &mut Arc::make_mut(&mut settings.world).asset_names;
+        // Only the map step has the alias of its input.
+        names.truncate(settings.assets.len());
         names.extend((names.len()..settings.assets.len()).map(|index| index.to_string()));
         names.push(LENGTHS_ASSET.to_owned());
         settings.assets.push(Asset::new(lengths));

@@ -1,6 +1,6 @@
 //! `ProofDirectory`: many proofs, whose inputs are somewhere below another directory.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use crate::any_proof::AnyProof;
 use crate::check::{CheckDepth, check};
 use crate::evidence::{Evidence, HeldFiles};
-use crate::files::{FileIndex, has_extension, stem_of};
+use crate::files::{FileIndex, candidates, has_extension, stem_of};
 use crate::job_parts::JobParts;
 use crate::kinds::{is_response, proof_of_response, request_body_of};
 use crate::outputs::{is_tree, may_be_input};
@@ -17,7 +17,7 @@ use crate::report::{CheckedPart, PartStatus, VerifyReport};
 use crate::rerun::Rerunner;
 use crate::signers::Signers;
 use compute_agents::Journal;
-use compute_batch::files;
+use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, is_hidden, sources_of};
 use compute_slices::verdict::Verdict;
 
 /// Most completions that one process checks, with one prefix cache.
@@ -38,7 +38,10 @@ pub struct ProofDirectory {
     /// The names of all proofs.
     names: HashSet<OsString>,
     pub(crate) inputs: PathBuf,
+    filter: InputFilter,
     index: FileIndex,
+    /// The inputs by each end of their paths, such as `a.csv` and `jan/a.csv`.
+    by_path_end: HashMap<PathBuf, PathBuf>,
 }
 
 impl ProofDirectory {
@@ -60,13 +63,14 @@ impl ProofDirectory {
             "after the directory `{}`, name only that of the inputs",
             top.display()
         );
-        let tops = std::slice::from_ref(top);
-        let (mut found, mut others) = match files::expand_with_others(tops, &["proof", "zip"]) {
-            Ok((found, others)) => (found, others.into_iter().map(PathBuf::from).collect()),
-            // A directory of responses has no such file.
-            Err(error) => (Vec::new(), files::expand(tops, files::ANY).or(Err(error))?),
+        let all = InputFilter::default().with_hidden();
+        let wanted = WantedFiles::WithExtension(&["proof"]);
+        let (mut found, mut others) = match all.search(std::slice::from_ref(top), wanted) {
+            Ok(list) => (sources_of(&list.files), list.others),
+            // A directory of responses or packs has no such file.
+            Err(error) => (Vec::new(), sources_of(&candidates(top, &all).or(Err(error))?)),
         };
-        others.extend(found.extract_if(.., |file| has_extension(file, "zip")));
+        others.retain(|file| !is_hidden(file) || has_extension(file, "zip"));
         let is_signed = |file: &mut PathBuf| is_response(file) && proof_of_response(file).is_some();
         found.extend(others.extract_if(.., is_signed));
         let mut others = HashSet::from_iter(others);
@@ -83,23 +87,50 @@ impl ProofDirectory {
             }
         }
         proofs.dedup();
-        Ok(Self { others, ..Self::of_proofs(proofs, held.inputs.first().unwrap_or(top))? })
+        let inputs = held.inputs.first().unwrap_or(top);
+        Ok(Self { others, ..Self::of_proofs(proofs, inputs, &held.filter)? })
     }
 
-    pub fn of_proofs(proofs: Vec<PathBuf>, inputs: &Path) -> anyhow::Result<Self> {
+    pub fn of_proofs(
+        proofs: Vec<PathBuf>,
+        inputs: &Path,
+        filter: &InputFilter,
+    ) -> anyhow::Result<Self> {
         let stems: Vec<PathBuf> = proofs.iter().map(|proof| stem_of(proof)).collect();
         let names = stems.iter().flat_map(|stem| names_of(stem)).map(OsStr::to_owned).collect();
-        let index = index_of(inputs)?;
-        Ok(Self { proofs, names, inputs: inputs.to_owned(), index, ..Self::default() })
+        let mut files = candidates(inputs, filter)?;
+        // Of two files that fit a proof, an editor's hidden copy is the second choice.
+        files.sort_by_cached_key(|it| {
+            (it.below.ancestors().any(is_hidden), it.below.iter().count())
+        });
+        let mut by_path_end = HashMap::new();
+        for InputFile { source, below, .. } in &files {
+            for end in path_ends(below) {
+                by_path_end.entry(end).or_insert_with(|| source.clone());
+            }
+        }
+        Ok(Self {
+            proofs,
+            names,
+            inputs: inputs.to_owned(),
+            filter: filter.clone(),
+            index: FileIndex::of(sources_of(&files)),
+            by_path_end,
+            ..Self::default()
+        })
     }
 
     /// Takes the paths of a command line. Without `inputs`, each proof has its input beside it.
-    pub fn of_results(mut separate: Vec<PathBuf>, inputs: Option<&Path>) -> anyhow::Result<Self> {
+    pub fn of_results(
+        mut separate: Vec<PathBuf>,
+        inputs: Option<&Path>,
+        filter: &InputFilter,
+    ) -> anyhow::Result<Self> {
         let Some(inputs) = inputs else { return Ok(Self { separate, ..Self::default() }) };
         let is_loose =
             |path: &mut PathBuf| is_response(path) || AnyProof::read_signed(path).is_ok();
         let proofs = separate.extract_if(.., is_loose).collect();
-        Ok(Self { separate, ..Self::of_proofs(proofs, inputs)? })
+        Ok(Self { separate, ..Self::of_proofs(proofs, inputs, filter)? })
     }
 
     pub(crate) fn of_one(files: HeldFiles) -> Self {
@@ -127,24 +158,38 @@ impl ProofDirectory {
         if let Some(files) = &self.only {
             return Evidence::read(files.clone(), parts);
         }
-        let mut files = HeldFiles { proof: path.to_owned(), ..HeldFiles::default() };
+        let filter = self.filter.clone();
+        let mut files = HeldFiles { proof: path.to_owned(), filter, ..HeldFiles::default() };
         if path.is_dir() || is_response(path) {
             files.inputs.extend(request_body_of(path, &self.index));
             return Evidence::read(files, parts);
         }
         let (proof, stem) = (AnyProof::read_signed(path)?, stem_of(path));
         let input = proof.proofs()[0].job().input;
-        if let AnyProof::Split(_) = proof {
+        let namesake = path_ends(&stem).find_map(|end| self.by_path_end.get(&end));
+        if let AnyProof::Split(split) = &proof {
             let named = self.inputs.join(stem.file_name().unwrap_or_default());
-            files.inputs.push(if named.exists() { named } else { self.inputs.clone() });
+            files.inputs.push(match namesake {
+                Some(file) if split.reduce.is_none() => file.clone(),
+                _ if named.exists() => named,
+                _ => self.inputs.clone(),
+            });
         } else if input.bytes > 0 {
             let mut found = self.index.find(input).to_vec();
             found.retain(|file| may_be_input(proof.proof(), path, file));
             let is_own =
                 |file: &&PathBuf| names_of(file).any(|name| names_of(&stem).any(|own| own == name));
             let directory = self.inputs.display();
-            let file = found.iter().find(is_own).or(found.first()).with_context(|| {
-                format!("its input is not found in `{directory}`; name the directory of the inputs")
+            let own =
+                namesake.filter(|it| found.contains(it)).or_else(|| found.iter().find(is_own));
+            let file = own.or(found.first()).with_context(|| {
+                let or = if self.filter.is_given() {
+                    ", or remove the results of excluded ones"
+                } else {
+                    ""
+                };
+                let remedy = format!("name the directory of the inputs{or}");
+                format!("its input is not found in `{directory}`; {remedy}")
             })?;
             // Two true results that have swapped their names are both false.
             ensure!(
@@ -224,7 +269,12 @@ impl ProofDirectory {
 }
 
 fn index_of(directory: &Path) -> anyhow::Result<FileIndex> {
-    Ok(FileIndex::of(files::expand(&[directory.to_owned()], files::ANY)?))
+    Ok(FileIndex::of(sources_of(&candidates(directory, &InputFilter::default())?)))
+}
+
+/// Returns `in/jan/a.csv`, `jan/a.csv` and `a.csv`.
+pub fn path_ends(path: &Path) -> impl Iterator<Item = PathBuf> {
+    (0..path.iter().count()).map(|skipped| path.iter().skip(skipped).collect())
 }
 
 /// Returns the name of a file, with and without its extension.

@@ -10,6 +10,7 @@ use crate::report::{CheckedPart, PartRole};
 use compute_agents::OutsideChange;
 use compute_base::digest::Digest;
 use compute_base::key::PublicKey;
+use compute_batch::inputs::InputFilter;
 use compute_proof::SliceProof;
 use compute_slices::job::{Asset, BuiltInModule};
 use compute_slices::verdict::Verdict;
@@ -21,6 +22,8 @@ pub struct HeldFiles {
     /// A proof, a handler's response, or the directory of a session.
     pub proof: PathBuf,
     pub inputs: Vec<PathBuf>,
+    /// Selects the files of a directory among the inputs.
+    pub filter: InputFilter,
     pub outputs: Vec<PathBuf>,
 }
 

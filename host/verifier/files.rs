@@ -11,6 +11,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_base::storage::digest_of;
 use compute_batch::files::is_of_system;
+use compute_batch::inputs::{InputFile, InputFilter, WantedFiles};
 use compute_layout::ResultLayout;
 use compute_proof::Blob;
 
@@ -75,6 +76,11 @@ pub fn walk(top: &Path) -> anyhow::Result<Vec<(PathBuf, FileType)>> {
     }
     found.sort_by(|one, other| one.0.cmp(&other.0));
     Ok(found)
+}
+
+/// Returns the files below `top` that a proof may name. Hidden ones are among them.
+pub fn candidates(top: &Path, filter: &InputFilter) -> anyhow::Result<Vec<InputFile>> {
+    Ok(filter.with_hidden().search(&[top.to_owned()], WantedFiles::All)?.files)
 }
 
 /// Files by their content. Only those with the length of a wanted one are hashed.

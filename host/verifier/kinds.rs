@@ -88,7 +88,7 @@ impl Evidence {
             evidence.add_text(args);
             evidence.links.extend(exchanged_input(file.proof(), &evidence.files));
         }
-        let HeldFiles { proof, inputs, outputs } = &evidence.files;
+        let HeldFiles { proof, inputs, outputs, .. } = &evidence.files;
         let is_held = inputs.iter().chain(outputs).chain([proof]).any(|it| is_same_path(it, name));
         if name.is_file() && !is_held {
             evidence.links.push(CheckedPart::uncovered(name, PartStatus::Skipped));

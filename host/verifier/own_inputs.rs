@@ -6,14 +6,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 
-use crate::directory::names_of;
+use crate::directory::{names_of, path_ends};
 use crate::evidence::{Evidence, EvidenceKind};
-use crate::files::{FileIndex, absolute, blob_at, stem_of};
-use compute_batch::files;
+use crate::files::{FileIndex, absolute, blob_at, candidates, stem_of};
+use compute_batch::inputs::{InputFile, InputFilter, NoInputs, WantedFiles, sources_of};
 use compute_proof::Blob;
 
 pub struct OwnInputs {
     pub(crate) top: PathBuf,
+    pub(crate) filter: InputFilter,
     pub(crate) index: FileIndex,
     names: HashSet<OsString>,
     /// The files by their paths below `top`, in lower case.
@@ -23,15 +24,25 @@ pub struct OwnInputs {
 }
 
 impl OwnInputs {
-    pub fn below(top: &Path) -> anyhow::Result<Self> {
+    pub fn below(top: &Path, filter: &InputFilter) -> anyhow::Result<Self> {
         top.metadata().with_context(|| format!("cannot read the inputs `{}`", top.display()))?;
-        let files = files::expand(&[top.to_owned()], files::ANY)?;
-        let names = files.iter().filter_map(|file| file.file_name()).map(OsStr::to_owned).collect();
-        let place = |file: &PathBuf| Some((lower_case(file.strip_prefix(top).ok()?), file.clone()));
-        let places = files.iter().filter_map(place).collect();
-        let waiting = files.iter().map(|file| Ok((absolute(file)?, file.clone())));
-        let waiting = waiting.collect::<anyhow::Result<_>>()?;
-        Ok(Self { top: top.to_owned(), index: FileIndex::of(files), names, places, waiting })
+        let files = candidates(top, filter)?;
+        let expected = match filter.select(&[top.to_owned()], WantedFiles::All) {
+            // All files are hidden.
+            Err(error) if error.is::<NoInputs>() => files.clone(),
+            expected => expected?,
+        };
+        let names = files.iter().filter_map(|file| file.below.file_name()).map(OsStr::to_owned);
+        let place = |file: &InputFile| (lower_case(&file.below), file.source.clone());
+        let waiting = expected.into_iter().map(|it| Ok((absolute(&it.source)?, it.source)));
+        Ok(Self {
+            top: top.to_owned(),
+            filter: filter.clone(),
+            index: FileIndex::of(sources_of(&files)),
+            names: names.collect(),
+            places: files.iter().map(place).collect(),
+            waiting: waiting.collect::<anyhow::Result<_>>()?,
+        })
     }
 
     pub fn without_result(&self) -> impl Iterator<Item = &PathBuf> {
@@ -83,7 +94,7 @@ impl OwnInputs {
             let rank = |file: &&PathBuf| {
                 let exact = labels.iter().position(|label| label.file_name() == file.file_name());
                 let is_waiting = absolute(file).is_ok_and(|it| self.waiting.contains_key(&it));
-                (exact.unwrap_or(labels.len()), !is_waiting)
+                (exact.unwrap_or(labels.len()), !is_waiting, *file != *input)
             };
             match found.iter().min_by_key(rank) {
                 Some(file) => self.remove(file),
@@ -100,8 +111,7 @@ impl OwnInputs {
             return Ok(());
         }
         let label = lower_case(label);
-        let mut ends =
-            (0..label.iter().count()).map(|at| PathBuf::from_iter(label.iter().skip(at)));
+        let mut ends = path_ends(&label);
         let Some((place, namesake)) = ends.find_map(|end| self.places.get_key_value(&end)) else {
             return Ok(());
         };

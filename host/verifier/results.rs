@@ -151,7 +151,9 @@ impl ResultWalk<'_> {
         let listed = match (source.is_directory(), &source.unpacked, &mut self.own) {
             (true, Some(_), _) => ProofDirectory::of(&files),
             (true, None, _) => ProofDirectory::with_packs(&files),
-            (false, None, Some(own)) => ProofDirectory::of_proofs(vec![files.proof], &own.top),
+            (false, None, Some(own)) => {
+                ProofDirectory::of_proofs(vec![files.proof], &own.top, &own.filter)
+            }
             // A page may lack its input.
             (false, _, Some(own)) if files.inputs.is_empty() && !files.proof.is_dir() => {
                 let first = proofs_in(&files.proof).into_iter().flatten().next();
@@ -166,7 +168,8 @@ impl ResultWalk<'_> {
 
     fn open(&mut self, path: &Path) -> anyhow::Result<(OpenedResult, ProofDirectory)> {
         let inputs = self.own.iter().map(|own| own.top.clone()).collect();
-        let files = HeldFiles { proof: path.to_owned(), inputs, outputs: Vec::new() };
+        let filter = self.own.as_ref().map(|own| own.filter.clone()).unwrap_or_default();
+        let files = HeldFiles { proof: path.to_owned(), inputs, filter, outputs: Vec::new() };
         let source = OpenedResult::open(files, (self.new_parts)()?)?;
         ensure!(
             source.unpacked.is_some() || !path.exists() || !may_be_pack(path),

@@ -2,18 +2,22 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use serde_json::{Value, json};
 
 use crate::describe::StepSummary;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
+use crate::files::stem_of;
 use crate::own_inputs::OwnInputs;
 use crate::report::{PartRole, PartStatus};
 use crate::results::CheckedResult;
 use crate::signers::Signers;
 use compute_base::digest::Digest;
+use compute_batch::inputs::InputFile;
 use compute_interface::figures::counted;
-use compute_sandbox::WorldSettings;
+use compute_layout::paths::normal_name;
+use compute_sandbox::{DEFAULT_INPUT_NAME, has_input_alias};
 
 /// Most names in a list, and most jobs and signers.
 const NAMED_MAX: usize = 10;
@@ -92,7 +96,13 @@ impl VerifySummary {
         self.jobs.add(id.clone(), name, || {
             let steps = StepSummary::all(evidence, result.parts).into_iter();
             let steps: Vec<Value> = steps.map(|step| program_of(step.object)).collect();
-            let texts: Vec<_> = steps.iter().take(NAMED_MAX).map(describe_program).collect();
+            let mut texts: Vec<_> = steps.iter().take(NAMED_MAX).map(describe_program).collect();
+            if let Some((text, first)) = texts.first_mut().zip(evidence.jobs.first()) {
+                let world = &first.proof.job().world;
+                if has_input_alias(&world.asset_names) && !has_own_name(evidence, first) {
+                    *text += &format!(", input seen as `{}`", world.input_name);
+                }
+            }
             (format!("{id:.8} ({})", texts.join("; then ")), json!({ "id": id, "steps": steps }))
         });
         for key in &evidence.signers {
@@ -188,14 +198,29 @@ impl VerifySummary {
     }
 }
 
+/// Returns whether the guest has seen its input under the name of the file.
+fn has_own_name(evidence: &Evidence, claimed: &ClaimedJob) -> bool {
+    let seen = normal_name(&claimed.proof.job().world.input_name);
+    let is_own = |path: &Path| {
+        let file = InputFile::regular(path);
+        normal_name(&file.guest_name) == seen
+            || claimed.step == StepKind::Part && normal_name(file.name_of_parts()) == seen
+    };
+    match &evidence.files.inputs[..] {
+        // Nobody looks for an empty input.
+        [] => is_own(&stem_of(&evidence.files.proof)),
+        inputs => inputs.iter().any(|input| is_own(input)),
+    }
+}
+
 /// Returns a digest of the job without its limits, and without all that follows from its input.
 fn job_id(evidence: &Evidence) -> Digest {
     let of_job = |claimed: &ClaimedJob| {
         let mut job = claimed.proof.job().clone();
-        let is_of_file =
-            |name: &str| evidence.files.inputs.iter().any(|input| input.ends_with(name));
-        if is_of_file(&job.world.input_name) {
-            job.world.input_name = WorldSettings::default().input_name;
+        if has_own_name(evidence, claimed) {
+            // Without the alias, only a file that ran alone had its own name.
+            let has_alias = has_input_alias(&job.world.asset_names);
+            job.world.input_name = if has_alias { "" } else { DEFAULT_INPUT_NAME }.to_owned();
         }
         if matches!(evidence.kind, EvidenceKind::Response) {
             (job.world.time_unix_ms, job.world.seed) = (0, None);

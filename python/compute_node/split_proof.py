@@ -16,8 +16,9 @@ from .sources import PIECE_BYTES, Source, digest_of, seekable
 
 MAGIC = b"SPLPROF1"
 GZIP_MAGIC = b"\x1f\x8b\x08"
+INPUT = ("job.input", "job.world.input_name")
 # The fields in which all parts are equal.
-SHARED = [name for name in CLAIM if name.startswith("job.") and name != "job.input"]
+SHARED = [name for name in CLAIM if name.startswith("job.") and name not in INPUT]
 
 
 class SplitProof:
@@ -40,6 +41,8 @@ class SplitProof:
         require(bool(self.parts), "it has no parts")
         require(all(it["outcome"]["code"] == "done" for it in self.jobs), "a step has failed")
         is_one_job = all(it[name] == self.parts[0][name] for it in self.parts for name in SHARED)
+        names = {part["job.world.input_name"] for part in self.parts}
+        is_one_job &= len(names) <= max(len(self.rules), 1)
         require(is_one_job, "its parts are not all of the same job")
         is_linked = not self.reduce or self.reduce["job.assets"][-1:] == [self.lengths_digest]
         require(is_linked, "its reduce step has not read the outputs of its parts")

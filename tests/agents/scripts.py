@@ -10,6 +10,7 @@ from harness import ROOT, Node
 def check(node: Node) -> None:
     without_input(node)
     output_as_input(node)
+    many_files(node)
     other_machine(node)
     split_and_reduce(node)
     matrix_products(node)
@@ -51,6 +52,27 @@ def output_as_input(node: Node) -> None:
     (node.work / "next.py").write_text("import os, pandas\nos.rename('stdout.txt', 'moved')")
     ran = node.run("run", "--python", "next.py", "report/sales.csv.output/stdout.txt", "--out", "moved")
     assert "`/out/moved` is a link" in ran.stderr, ran
+
+
+def many_files(node: Node) -> None:
+    """Each file has its own name, `slice` leads to it too, and all names share the snapshot of `sales.csv`."""
+    (node.work / "tables").mkdir()
+    for number in range(1, 4):
+        (node.work / f"tables/{number}.csv").write_text("a\n" + "1\n" * number)
+    (node.work / "rows.py").write_text(
+        "import glob, pandas\n"
+        "names = [*glob.glob('*'), *glob.glob('/in/*'), '/in/slice', 'slice', '/mnt/data/slice']\n"
+        "print(glob.glob('*.csv'), [len(pandas.read_csv(name)) for name in names if name != 'stdout.txt'])\n"
+        "open('slice', 'w').write('own')"
+    )
+    snapshots = set((node.data / "cache/snapshots").iterdir())
+    node.output("run", "rows.py", "tables", "--out", "rows")
+    assert set((node.data / "cache/snapshots").iterdir()) == snapshots
+    for number in range(1, 4):
+        output = node.work / f"rows/{number}.csv.output"
+        assert (output / "stdout.txt").read_text() == f"['{number}.csv'] {[number] * 5}\n"
+        assert (output / "slice").read_text() == "own"
+    node.output("verify", "rows", "tables", "--require-all", "--sample=1")
 
 
 def other_machine(node: Node) -> None:

@@ -285,12 +285,11 @@ fn an_id_for_two_slices_is_refused() {
 fn two_slices_that_would_write_one_proof_file_are_refused() {
     let here = Workplace::new();
     here.file("a/transcode.slice", "a");
-    here.file("b/transcode.slice", "b");
-    here.run("compute run --out proofs a b").is(
+    here.run("compute run --out proofs a a/transcode.slice").is(
         2,
         "",
-        "error: `a/transcode.slice` and `b/transcode.slice` would both write their proof to \
-         `transcode.slice.proof`; run them with different --out\n",
+        "error: `a/transcode.slice` and `a/transcode.slice` would both write their result to \
+         `proofs/transcode.slice`; name each file once, or run them with different --out\n",
     );
 }
 

@@ -11,11 +11,12 @@ use crate::support::{Ran, Workplace, blake3, precompiled_node, require, reserve_
 
 /// Pages whose `sh` blocks run here, except for `cargo test`. `docs/tutorial.md` and
 /// `examples/programs/README.md` have their own tests.
-const DOCUMENTS: [&str; 11] = [
+const DOCUMENTS: [&str; 12] = [
     "README.md",
     "docs/audio.md",
     "docs/design/metering.md",
     "docs/images.md",
+    "docs/inputs.md",
     "docs/library.md",
     "docs/models.md",
     "docs/modules.md",

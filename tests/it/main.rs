@@ -28,6 +28,7 @@ mod hostile;
 mod isolation;
 mod hub;
 mod image;
+mod inputs;
 mod javascript;
 mod job;
 mod library;

@@ -14,15 +14,14 @@ use compute_agents::Runtimes;
 use compute_agents::known::{PYTHON, QUICKJS};
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, Spool};
-use compute_compare::{ComparedGuest, ComparedInput};
+use compute_compare::ComparedGuest;
 use compute_rerun::{GuestReader, NamedGuest, Verifier};
-use compute_sandbox::{OutputSource, ROOT_TREE, WorldSettings, is_file_name};
+use compute_sandbox::{OutputSource, ROOT_TREE};
 use compute_slices::job::{Allowance, JobSpec, RunSettings, Workload, built_in};
 
 impl CompareArgs {
     pub(super) fn compared_guests(
         &self,
-        inputs: &[ComparedInput],
         verifier: &Verifier,
         session: &Session,
         spool: &mut Spool,
@@ -36,14 +35,9 @@ impl CompareArgs {
         job.spool_assets(spool)?;
         let steps = self.guests.iter().map(|path| self.step(path, job.clone(), session));
         let steps = steps.collect::<anyhow::Result<Vec<_>>>()?;
-        let mut given = self.job.clone();
-        if steps.iter().any(|step| step.runtime.is_some()) {
-            given.world.input_name.get_or_insert_with(|| input_name(inputs));
-        }
         let reader = guest::caching_reader(session)?;
         let mut guests = Vec::new();
         for (path, mut step) in self.guests.iter().zip(steps) {
-            step.inputs.world.input_name.clone_from(&given.world.input_name);
             let (option, admitted) = admit(path, &step, &reader)?;
             let guest = NamedGuest { name: self.name_of(path), ..admitted };
             let mut options = vec![(option, OsString::from(path))];
@@ -55,7 +49,7 @@ impl CompareArgs {
             if let (Some(name), Some(_)) = (&self.runtime, &step.runtime) {
                 options.push(("--runtime", name.to_string().into()));
             }
-            options.extend(given.options());
+            options.extend(self.job.options());
             if std::env::args_os().any(|arg| arg.as_encoded_bytes().starts_with(b"--data-dir")) {
                 options.push(("--data-dir", session.data_dir().into()));
             }
@@ -65,7 +59,15 @@ impl CompareArgs {
                 None => verifier.engine_for(&guest),
             };
             let timeout_ms = Some(timeout_ms);
-            guests.push(ComparedGuest { guest, settings, timeout_ms, engine, options });
+            let sees_file_names = step.sees_file_names();
+            guests.push(ComparedGuest {
+                guest,
+                settings,
+                sees_file_names,
+                timeout_ms,
+                engine,
+                options,
+            });
         }
         Ok(guests)
     }
@@ -91,18 +93,6 @@ impl CompareArgs {
             _ => path.display().to_string(),
         }
     }
-}
-
-/// Returns the name under which `run` shows the inputs to a runtime: that of the only file.
-fn input_name(inputs: &[ComparedInput]) -> String {
-    if let [only] = inputs
-        && only.name.is_file()
-        && let Some(name) = only.name.file_name().and_then(|name| name.to_str())
-        && is_file_name(name)
-    {
-        return name.to_owned();
-    }
-    WorldSettings::default().input_name
 }
 
 /// Returns the option of `run` that names the guest, and its module.

@@ -9,7 +9,10 @@ use crate::print_error;
 use crate::program::{self, ProgramLanguage};
 use compute_agents::known::KnownProgram;
 use compute_base::node_files::NodeFiles;
-use compute_batch::{Session, Spool, files};
+use compute_batch::earlier_results::skip_results;
+use compute_batch::inputs::WantedFiles;
+use compute_batch::result_names::result_names;
+use compute_batch::{Session, Spool};
 use compute_compare::ComparedInput;
 use compute_rerun::SliceSource;
 use compute_slices::job::Workload;
@@ -63,25 +66,26 @@ impl CompareArgs {
         spool: &mut Spool,
     ) -> anyhow::Result<Vec<ComparedInput>> {
         let named = self.lists.named(&self.paths)?;
-        let mut names = files::expand_or_all(&named, files::SLICES)?;
-        ensure!(!names.is_empty(), "no input is named; add a file or a directory");
+        let mut files = self.filter.select(&named, WantedFiles::SlicesOrAll)?;
+        ensure!(!files.is_empty(), "no input is named; add a file or a directory");
         if let Some(expected) = &self.expected {
-            files::skip_results(&mut names, &named, expected)?;
+            skip_results(&mut files, &named, expected)?;
         }
         let bytes_max = session.node.config()?.slice_bytes_max;
         let node_files = NodeFiles::default();
         let mut inputs = Vec::new();
-        for name in names {
-            let file = match spool.copy_of(&name, bytes_max)? {
+        for (result_name, file) in result_names(&files)?.into_iter().zip(files) {
+            let name = &file.source;
+            let path = match spool.copy_of(name, bytes_max)? {
                 Some(copy) => copy,
                 None if name == Path::new("/dev/null") => spool.empty()?,
                 None => {
                     // A path such as `/dev/stdin` means another file in the guest's process.
-                    let file = node_files.check_path(&name).and_then(|()| name.canonicalize());
+                    let file = node_files.check_path(name).and_then(|()| name.canonicalize());
                     file.with_context(|| format!("cannot open input `{}`", name.display()))?
                 }
             };
-            inputs.push(ComparedInput { name, slice: SliceSource::File(file) });
+            inputs.push(ComparedInput { file, result_name, slice: SliceSource::File(path) });
         }
         Ok(inputs)
     }

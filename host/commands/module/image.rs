@@ -39,12 +39,7 @@ fn add_image(version: &Version, tree: Vec<u8>, session: &Session) -> anyhow::Res
     };
     let output = OutputSource::File(format!("/{IMAGE_PATH}"));
     let request = BatchRequest {
-        files: vec![BatchFile {
-            path: file("empty", b"")?,
-            copy: None,
-            known_output: None,
-            parts: Vec::new(),
-        }],
+        files: vec![BatchFile::new(file("empty", b"")?.into_path(), None)],
         assets: vec![(ROOT_TREE.to_owned(), AssetSource::File(file("root.tar", &tree)?))],
         limits: LIMITS,
         output_bytes: Some(BYTES_MAX),

@@ -15,6 +15,7 @@ use crate::{ExitStatus, print, print_error, print_one, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
+use compute_batch::inputs::InputFilter;
 use compute_batch::{Session, Spool};
 use compute_media::VideoProof;
 use compute_proof::{SliceProof, likely_args};
@@ -36,6 +37,8 @@ pub struct CheckArgs {
     /// The input file to compare with the proof; for many proofs, the directory of their inputs
     #[arg(long, value_name = "FILE")]
     input: Option<PathBuf>,
+    #[command(flatten)]
+    filter: InputFilter,
     /// An output file to compare with the proof; repeat it for several
     #[arg(long = "output", value_name = "FILE")]
     outputs: Vec<PathBuf>,
@@ -64,8 +67,11 @@ struct OwnFile<'a> {
 pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let mut spool = Spool::default();
     let (inputs, outputs) = (spool.files(args.input.as_slice())?, spool.files(&args.outputs)?);
-    let held = HeldFiles { proof: args.proof.clone(), inputs, outputs };
-    let (signers, input) = (Signers::new(session, None)?, held.inputs.first().map(AsRef::as_ref));
+    let held =
+        HeldFiles { proof: args.proof.clone(), inputs, filter: args.filter.clone(), outputs };
+    ensure!(args.input.is_some() || !args.filter.is_given(), "--hidden and --exclude need --input");
+    let signers = Signers::new(session, None)?;
+    let input = held.inputs.first().map(|input| (input.as_path(), &args.filter));
     read_each(&args.proof, input, session, |ReadResult { name, is_one_of_many, signed }| {
         ensure!(!is_one_of_many || args.outputs.is_empty(), "--output needs one proof; name it");
         match signed {

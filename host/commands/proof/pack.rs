@@ -14,6 +14,7 @@ use crate::waiting::while_showing;
 use crate::{ExitStatus, print, print_error, print_one, printable};
 use compute_agents::{Journal, LISTED_MAX, SensitiveFiles};
 use compute_base::storage::digest_of;
+use compute_batch::left_out::first_of;
 use compute_batch::{NewFiles, Session, Spool};
 use compute_slices::export::{OmittedKind, OmittedPart};
 use compute_verifier::pack::{EntryContent, PackContents, PackOptions};
@@ -86,6 +87,9 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         there.is_made && PathKind::of(there.path) == PathKind::Pack
     });
     let sensitive = warn_of_sensitive_files(&contents, "pack", "--json").with_context(context)?;
+    if !args.proof.filter.hidden {
+        warn_of_hidden_inputs(&contents);
+    }
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;
@@ -93,6 +97,20 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let digest = digest_of(&mut file.reopen()?)?;
     new_files.place(file, &out, &digest)?;
     list(&contents, &out, &sensitive, args.json)
+}
+
+/// Up to 0.5.0, `run` made proofs of files such as `.git/config` unasked.
+fn warn_of_hidden_inputs(contents: &PackContents) {
+    let is_hidden = |name: &&String| name.starts_with("input/") && name.contains("/.");
+    let hidden: Vec<String> = contents.entries.keys().filter(is_hidden).cloned().collect();
+    if !hidden.is_empty() {
+        let warning = format!(
+            "the pack has hidden inputs: {}. If one is secret, do not send the pack: repeat the \
+            run with a new --out",
+            first_of(&hidden)
+        );
+        print_error("warning", &warning);
+    }
 }
 
 /// Names the ignored and private files of each session, and returns all of them for `--json`.

@@ -6,6 +6,7 @@ use std::path::Path;
 use crate::proof_args::ProofArgs;
 use crate::verdict::{exit_status, worst};
 use crate::{ExitStatus, print_error};
+use compute_batch::inputs::InputFilter;
 use compute_batch::{Session, Spool};
 use compute_slices::verdict::Verdict;
 use compute_verifier::{
@@ -31,11 +32,13 @@ pub struct ReadResult<'a> {
 /// Passes each proof at `path` to `each`, and returns the worst exit status.
 pub fn read_each(
     path: &Path,
-    input: Option<&Path>,
+    input: Option<(&Path, &InputFilter)>,
     session: &Session,
     mut each: impl FnMut(ReadResult) -> anyhow::Result<ExitStatus>,
 ) -> anyhow::Result<ExitStatus> {
-    let (options, mut spool) = (ProofArgs::default(), Spool::default());
+    let (input, filter) = input.unzip();
+    let options = ProofArgs { filter: filter.cloned().unwrap_or_default(), ..ProofArgs::default() };
+    let mut spool = Spool::default();
     let paths: Vec<_> = [path].into_iter().chain(input).map(Path::to_owned).collect();
     let files: HeldFiles = options.held_files(&paths, session, &mut spool)?;
     let top = &*path.to_string_lossy();
@@ -61,11 +64,12 @@ pub fn read_each(
         end = worst(end, status);
         Ok(())
     };
+    let own = input.filter(|_| is_one_of_many).map(|top| OwnInputs::below(top, &options.filter));
     ResultWalk {
         signers: &Signers::new(session, None)?,
         new_parts: &|| options.job_parts(session),
         rerun: None,
-        own: input.filter(|_| is_one_of_many).map(OwnInputs::below).transpose()?,
+        own: own.transpose()?,
         each: &mut on_event,
     }
     .run(&mut source, None)?;

@@ -19,9 +19,7 @@ use compute_rerun::{
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, SCRIPT_ASSET, WorldSettings};
 use compute_slices::batch::{AssetSource, BatchRequest, GuestSource, StoredAssets as _};
-use compute_slices::job::{
-    Asset, JobSpec, RunSettings, Workload, built_in, is_reference, limits_of,
-};
+use compute_slices::job::{Asset, RunSettings, built_in, is_reference, limits_of};
 use compute_slices::runner::RunResult;
 
 /// Longest slice that is hashed again unasked: about a second.
@@ -106,19 +104,17 @@ impl BacktracePrinter {
             bail!(SLOW);
         }
         let assets = request.assets.iter().map(|(name, source)| self.asset(name, source));
-        let asset_names = request.assets.iter().map(|(name, _)| name.clone()).collect();
+        let environment = request.world.environment.clone();
         let settings = RunSettings {
             args: request.args.0[..].into(),
             assets: assets.collect::<anyhow::Result<_>>()?,
             limits: limits_of(job.limits, Limits::DEFAULT),
-            world: WorldSettings { asset_names, ..request.world.clone() }.into(),
+            world: WorldSettings { environment, ..job.world.settings() }.into(),
         };
         let inputs = JobInputs {
             // A path such as `/dev/stdin` means another file in the child.
             slice: SliceSource::File(slice.canonicalize()?),
-            settings: JobSpec { workload: Workload::Stored(job.module), settings }
-                .completed()
-                .settings,
+            settings,
             timeout_ms: None,
         };
         let lines = backtrace_of_proof(&self.verifier, &result.proof, &guest, &inputs);

@@ -9,7 +9,8 @@ use super::RunArgs;
 use crate::program::{self, ProgramLanguage};
 use crate::{guest, print_error};
 use compute_agents::known::KnownProgram;
-use compute_batch::{Session, files};
+use compute_batch::Session;
+use compute_batch::inputs::WantedFiles;
 use compute_slices::job::Workload;
 
 impl RunArgs {
@@ -67,9 +68,10 @@ impl RunArgs {
             || self.runtime.is_some()
             || self.id.is_some() && self.paths.len() > 1;
         let selects = |path: &PathBuf| Workload::of_file(path).is_some();
+        let slices = || self.filter.search(&self.paths, WantedFiles::SLICES);
         !needs_program
             && self.paths.first().is_some_and(selects)
-            && files::expand(&self.paths, files::SLICES).is_ok_and(|all| all.iter().all(selects))
+            && slices().is_ok_and(|all| all.files.iter().all(|file| selects(&file.source)))
     }
 }
 

@@ -1,7 +1,7 @@
 //! The report of `node run` on each slice: its line, its log, and the place of its failure.
 
 use std::collections::HashSet;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Once;
 
 use anyhow::Context as _;
@@ -13,15 +13,16 @@ use super::{RunArgs, output, request};
 use crate::step::{self, JobStep};
 use crate::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
+use compute_batch::inputs::InputFile;
+use compute_batch::result_names::ResultPlaces;
 use compute_batch::{BatchProgress, BatchReporter, Session, WorkBar};
-use compute_layout::ResultLayout;
 use compute_slices::batch::{BatchRequest, Failure, SliceReport};
 use compute_slices::runner::{RunAnswer, RunResult};
 
 /// Reports each slice to the user.
 pub struct RunReporter<'a> {
     args: &'a RunArgs,
-    result_files: Option<ResultFiles<'a>>,
+    result_files: Option<ResultFiles>,
     end: ExitStatus,
     /// Slices that have a proof.
     proven: usize,
@@ -40,16 +41,16 @@ impl<'a> RunReporter<'a> {
     pub fn new(
         args: &'a RunArgs,
         step: &'a JobStep,
-        files: &[PathBuf],
+        files: &[InputFile],
+        places: Option<ResultPlaces>,
         request: &BatchRequest,
         session: &'a Session,
     ) -> Self {
         let copies: Vec<_> = request.files.iter().map(|file| file.copy.clone()).collect();
         let total = files.len();
-        let out = args.out.as_deref();
         Self {
             args,
-            result_files: out.map(|out| ResultFiles::new(args, step, out, files, session)),
+            result_files: places.map(|it| ResultFiles::new(args, step, it, files, session)),
             end: ExitStatus::Done,
             proven: 0,
             total,
@@ -98,9 +99,9 @@ impl<'a> RunReporter<'a> {
 
     fn preview(&self, file: &Path, answer: &RunAnswer) {
         let printer = &self.args.printer;
-        match &self.args.out {
+        match &self.result_files {
             _ if self.total > 1 => {}
-            Some(out) => printer.preview_written(&ResultLayout::of_input(out, file).output()),
+            Some(results) => printer.preview_written(&results.layout(file).output()),
             None => printer.preview(&answer.result),
         }
     }

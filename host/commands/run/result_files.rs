@@ -1,10 +1,12 @@
 //! The files in the directory of `node run --out`.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::output::is_tree;
 use super::{RunArgs, new_files};
 use crate::step::JobStep;
+use compute_batch::inputs::InputFile;
+use compute_batch::result_names::ResultPlaces;
 use compute_batch::{NewContent, NewFiles, Session};
 use compute_layout::ResultLayout;
 use compute_sandbox::WorldSettings;
@@ -12,19 +14,19 @@ use compute_slices::job::built_in_named;
 use compute_slices::runner::RunAnswer;
 
 /// Writes the results of slices to a directory.
-pub struct ResultFiles<'a> {
-    out: &'a Path,
+pub struct ResultFiles {
+    places: ResultPlaces,
     new_files: NewFiles,
     /// The arguments, if the user has named a built-in workload.
     workload_args: Vec<u8>,
 }
 
-impl<'a> ResultFiles<'a> {
+impl ResultFiles {
     pub fn new(
         args: &RunArgs,
         step: &JobStep,
-        out: &'a Path,
-        slices: &[PathBuf],
+        places: ResultPlaces,
+        slices: &[InputFile],
         session: &Session,
     ) -> Self {
         let new_files = new_files(slices, [step], session);
@@ -32,7 +34,11 @@ impl<'a> ResultFiles<'a> {
         let new_files = new_files.with_time(world.time_unix_ms / 1_000);
         let workload = args.workload.as_deref().and_then(built_in_named);
         let workload_args = workload.map(|_| args.inputs.joined()).unwrap_or_default();
-        Self { out, new_files, workload_args }
+        Self { places, new_files, workload_args }
+    }
+
+    pub fn layout(&self, file: &Path) -> ResultLayout {
+        ResultLayout::named(self.places.stem(file))
     }
 
     /// Writes the proof and the output, each atomically, so that no reader sees half a file. The
@@ -51,7 +57,11 @@ impl<'a> ResultFiles<'a> {
             true => NewContent::Tree(output),
             false => NewContent::File(output),
         });
-        let layout = ResultLayout::of_input(self.out, file);
+        let layout = self.layout(file);
+        // A proof that must stay keeps its output.
+        if layout.proof().exists() {
+            self.new_files.check_write(&layout.proof(), &proof)?;
+        }
         // The output is first, because it fails most often. The former proof then stays.
         for (path, content) in [
             (layout.output(), content),

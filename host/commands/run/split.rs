@@ -21,7 +21,7 @@ use self::steps::{CommandSteps, StepRequests};
 use self::trial::{SampleFinding, SampleRuns};
 use super::backtraces::BacktracePrinter;
 use super::lines::hash_line;
-use super::{RunArgs, new_files, request};
+use super::{RunArgs, new_files, request, result_places};
 use crate::step::JobStep;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, guest, print, print_error};
@@ -29,11 +29,13 @@ use compute_agents::known::QUICKJS;
 use compute_base::digest::Digest;
 use compute_base::process::cores;
 use compute_base::quantity::{counts, sizes};
+use compute_batch::inputs::WantedFiles;
+use compute_batch::result_names::ResultPlaces;
 use compute_batch::{BatchClient, NewContent, NewFiles, Session, WorkSample, files, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::is_broken_pipe;
 use compute_layout::ResultLayout;
-use compute_sandbox::{OutputSource, is_file_name};
+use compute_sandbox::OutputSource;
 use compute_slices::batch::{BatchRequest, Failure, GuestSource};
 use compute_slices::job::built_in;
 use compute_split::checks::digest_of_file;
@@ -103,9 +105,8 @@ pub(super) fn run(
     let reduce = reduce_step(args, session)?;
     let has_runtime = [map].into_iter().chain(&reduce).any(|step| step.runtime.is_some());
     ensure!(args.runtime.is_none() || has_runtime, "--runtime needs a Python script");
-    let paths = files::expand_or_all(named, files::SLICES)?;
+    let inputs = args.filter.select(named, WantedFiles::SlicesOrAll)?;
     let mut map = map.clone();
-    map.inputs.world.input_name = input_name(args, &map, &paths);
     if map.inputs.world.output == Some(OutputSource::Tree) {
         ensure!(
             reduce.is_some(),
@@ -130,40 +131,40 @@ pub(super) fn run(
     for script in steps().filter_map(|step| step.script.as_ref()).filter(|it| it.is_file()) {
         scripts.push(files::read_asset("script", script)?);
     }
-    let is_case_sensitive = files::make_output_directory(out)?;
-    if reduce.is_none() && !args.printer.is_for_stdout() {
-        files::check_distinct(&paths, is_case_sensitive)?;
-    }
+    files::make_output_directory(out)?;
+    let keeps_each_result = reduce.is_none() && !args.printer.is_for_stdout();
+    let places = keeps_each_result.then(|| result_places(out, &inputs)).transpose()?;
     let mut copies = InputCopies::default();
-    let jobs = while_showing("splitting", || copies.cut(&args.split, named, &paths, out))?;
+    let jobs = while_showing("splitting", || copies.cut(&args.split, named, &inputs, map, out))?;
     copies.warnings.iter().for_each(|it| print_error("warning", it));
     let time_s = requests.map.world.time_unix_ms / 1_000;
-    let new_files = new_files(&paths, steps(), session).with_time(time_s);
+    let new_files = new_files(&inputs, steps(), session).with_time(time_s);
     let backtraces = BacktracePrinter::new(args.backtrace_scope(), session)?;
-    let command = SplitCommand { args, out, scripts, new_files, backtraces };
+    let command = SplitCommand { args, out, places, scripts, new_files, backtraces };
 
     let sample = async |client: BatchClient| {
-        let mut sample = WorkSample { files: paths.len() as u64, ..WorkSample::default() };
+        let mut sample = WorkSample { files: inputs.len() as u64, ..WorkSample::default() };
         for job in &jobs {
             sample.parts.extend(requests.estimate(&client, &job.cut).await?);
         }
         Ok(sample)
     };
     let work = async |client: BatchClient| {
-        let mut requests = requests.clone();
         let mut samples = SampleRuns::new(&client);
-        if let (Some(step), Some(job)) = (as_tree(map), jobs.first())
-            && let Some(file) = samples.find_output(&linked(step)?, &job.cut).await?
-        {
-            requests.map = map_request(args, &map.with_output(file), session)?;
-        }
-        if args.inputs.world.output.is_none() {
-            let map = Some(map).filter(|_| requests.map.world.output == OutputSource::Stdout);
-            let reduce = reduce.as_ref().filter(|_| requests.reduce_as_tree.is_none());
-            map.into_iter().chain(reduce).for_each(note_lost_files);
-        }
+        let map_as_tree = as_tree(map).map(linked).transpose()?;
         let mut end = ExitStatus::Done;
         for job in &jobs {
+            let mut requests = requests.clone();
+            if let Some(request) = &map_as_tree
+                && let Some(file) = samples.find_output(request, &job.cut).await?
+            {
+                requests.map = map_request(args, &map.with_output(file), session)?;
+            }
+            if args.inputs.world.output.is_none() {
+                let map = Some(map).filter(|_| requests.map.world.output == OutputSource::Stdout);
+                let reduce = reduce.as_ref().filter(|_| requests.reduce_as_tree.is_none());
+                map.into_iter().chain(reduce).for_each(|it| note_lost_files(it, &mut samples));
+            }
             let ran = command.run(job, &requests, &mut samples).await;
             if ran.as_ref().is_err_and(is_broken_pipe) {
                 break;
@@ -181,26 +182,14 @@ pub(super) fn run(
 }
 
 /// Tells the user of a script that seems to write files, which may happen only after the sample.
-fn note_lost_files(step: &JobStep) {
+fn note_lost_files(step: &JobStep, samples: &mut SampleRuns<'_>) {
     let calls = [".to_csv(", ".to_excel(", ".savefig(", ".write_text(", "\"w\"", "'w'"];
     if let Some(script) = &step.script
         && calls.iter().any(|call| step.mentions(call))
     {
         let rule = "only standard output is kept, and no file; --output-from changes that";
-        print_error("note", &format_args!("`{}`: {rule}", script.display()));
+        samples.print_once("note", format!("`{}`: {rule}", script.display()));
     }
-}
-
-/// Returns the name under which a part is a file: for a runtime, that of the only input.
-fn input_name(args: &RunArgs, map: &JobStep, paths: &[PathBuf]) -> Option<String> {
-    let ([only], Some(_), None) = (paths, &map.runtime, &map.inputs.world.input_name) else {
-        return map.inputs.world.input_name.clone();
-    };
-    let name = only.file_name()?.to_str()?;
-    let name = args.split.split.and(name.strip_suffix(".gz")).unwrap_or(name);
-    let is_named = only.is_file() && is_file_name(name);
-    let uses_default = ["in/slice", "\"slice\"", "'slice'"].iter().any(|it| map.mentions(it));
-    (is_named && (map.mentions(name) || !uses_default)).then(|| name.to_owned())
 }
 
 /// Returns the reduce step. It has the assets, the world and the limits of the map step.
@@ -248,6 +237,8 @@ fn map_request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Res
 struct SplitCommand<'a> {
     args: &'a RunArgs,
     out: &'a Path,
+    /// `None` if `out` has one result at a time.
+    places: Option<ResultPlaces>,
     /// The scripts, which the proof contains.
     scripts: Vec<Vec<u8>>,
     new_files: NewFiles,
@@ -261,8 +252,11 @@ impl SplitCommand<'_> {
         requests: &StepRequests,
         samples: &mut SampleRuns<'_>,
     ) -> anyhow::Result<ExitStatus> {
-        let layout = ResultLayout::of_input(self.out, &job.name);
-        let id = Digest::of(job.name.file_name().unwrap_or_default().as_encoded_bytes());
+        let layout = match &self.places {
+            Some(places) => ResultLayout::named(places.stem(&job.name)),
+            None => ResultLayout::of_input(self.out, &job.name),
+        };
+        let id = Digest::of(layout.stem().strip_prefix(self.out)?.as_os_str().as_encoded_bytes());
         let _lock = PartFiles::lock(self.out, &id)?;
         let (cut, finding) = self.try_cut(&job.cut, requests, samples).await?;
         self.describe(&cut, finding)?;

@@ -11,6 +11,7 @@ use super::show::print_verdict_text;
 use super::{BAR, VerifyArgs};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, guest, matrix, print_error};
+use compute_batch::inputs::InputFile;
 use compute_batch::{Session, Spool};
 use compute_compare::{
     Aspect, Cell, ComparedGuest, ComparedInput, Comparison, ComparisonReport, Matrix,
@@ -124,15 +125,21 @@ fn vary_world(
     let compared = |guest: &NamedGuest| ComparedGuest {
         guest: guest.clone(),
         settings: inputs.settings.clone(),
+        sees_file_names: false,
         timeout_ms: inputs.timeout_ms,
         engine,
         options: Vec::new(),
     };
+    let file = InputFile::named(name);
     let comparison = Comparison {
         verifier,
         expected: None,
         guests: guests.iter().map(compared).collect(),
-        inputs: vec![ComparedInput { name: name.to_owned(), slice: inputs.slice.clone() }],
+        inputs: vec![ComparedInput {
+            result_name: file.below.clone(),
+            file,
+            slice: inputs.slice.clone(),
+        }],
         aspects: Aspect::ALL.into(),
         threads: 1,
         bar: ProgressBar::hidden(),

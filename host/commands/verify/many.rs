@@ -61,7 +61,7 @@ impl<'a> ManyResults<'a> {
             signers: self.signers,
             new_parts: &|| args.proof.job_parts(session),
             rerun: Some(rerun),
-            own: inputs.map(|top| OwnInputs::below(top)).transpose()?,
+            own: inputs.map(|top| OwnInputs::below(top, &args.proof.filter)).transpose()?,
             each: &mut |name, event| self.add(name, event),
         };
         walk.run(source, listed).map_err(|error| args.without_proof(error))?;

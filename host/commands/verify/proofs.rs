@@ -39,7 +39,7 @@ pub fn verify(
         ensure!(args.extract.is_none(), EXTRACT_NEEDS_PACK);
         let inputs = files.inputs.pop_if(|last| PathKind::of(last) == PathKind::Directory);
         let results = [files.proof.clone()].into_iter().chain(files.inputs).collect();
-        listed = Some(ProofDirectory::of_results(results, inputs.as_deref())?);
+        listed = Some(ProofDirectory::of_results(results, inputs.as_deref(), &files.filter)?);
         files.inputs = Vec::from_iter(inputs);
         let (path, parts) = (files.proof.clone(), args.proof.job_parts(session)?);
         source = Ok(OpenedResult { path, files: files.clone(), parts, unpacked: None });
@@ -95,6 +95,7 @@ fn one(
     // A page may lack its input.
     if files.inputs.is_empty() {
         files.inputs.clone_from(&own.inputs);
+        files.filter.clone_from(&own.filter);
     }
     let evidence = Evidence::read(files, parts)?;
     let sample = rerun.segments.or(args.sample);

@@ -9,13 +9,16 @@ use super::{VerifyArgs, proofs};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print_error, proof};
 use compute_batch::Session;
+use compute_batch::inputs::InputFilter;
 use compute_market::command_line::ProofSampling;
 use compute_proof::Claim;
 use compute_remote::SampleSize;
 use compute_verifier::{HeldFiles, ProofDirectory};
 
 /// Ids of the options that have no effect without --inputs.
-const OF_RUNS: [&str; 14] = [
+const OF_RUNS: [&str; 16] = [
+    "hidden",
+    "exclude",
     "sample",
     "model",
     "modules",
@@ -38,6 +41,8 @@ pub struct SampleArgs {
     /// The directory with the inputs; runs the jobs of the charged proofs again
     #[arg(long = "inputs", value_name = "DIR", requires = "proofs")]
     input_directory: Option<PathBuf>,
+    #[command(flatten)]
+    filter: InputFilter,
     /// Run only a random sample again, such as 5% or 10 [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
@@ -71,7 +76,7 @@ impl ProofSampling for SampleArgs {
         let proof = ProofArgs { job, model, is_for_bill: true, ..ProofArgs::default() };
         // Without `--answer`, which does not count the gas.
         let args = VerifyArgs { proof, sample: self.sample, json, ..VerifyArgs::default() };
-        let directory = ProofDirectory::of_proofs(proofs.to_vec(), inputs)?;
+        let directory = ProofDirectory::of_proofs(proofs.to_vec(), inputs, &self.filter)?;
         let end = proofs::verify(&args, HeldFiles::default(), Some(directory), session)?;
         if end == ExitStatus::No {
             let advice = "for the refund of a false proof, run `node account dispute PROOF FILE \

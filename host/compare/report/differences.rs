@@ -27,7 +27,7 @@ impl Comparison<'_> {
     }
 
     pub(super) fn explain_fault(&self, fault: &EngineFault, name: &str) -> Explanation {
-        let input = &self.inputs[fault.input].name;
+        let input = &self.inputs[fault.input].file.source;
         let engines = format!("{},{}", fault.groups[0][0], fault.groups[1][0]);
         let more = [("--engines", engines.into())];
         let side = self.guest_of(fault.side).map(|guest| ExplainedSide {

@@ -13,12 +13,12 @@ use anyhow::{Context as _, bail, ensure};
 use tar::{Builder, EntryType, Header};
 
 use super::changes::{ChangedWhileRead, stamp_of};
-use super::exclude::ExcludePatterns;
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
 use crate::digest::{Digest, Hasher};
 use crate::unpack::{FolderTally, check_target};
 use crate::wire::FileAttributes;
+use compute_interface::exclude::ExcludePatterns;
 use compute_layout::paths::is_of_system;
 
 const CONTENT_DOMAIN: &str = "compute-host courier folder v1";

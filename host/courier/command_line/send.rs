@@ -11,7 +11,6 @@ use compute_interface::event_stream::FollowingFile;
 use compute_interface::terminal::{ExitStatus, interrupted, print, print_error};
 
 use super::changes::ChangedWhileRead;
-use super::exclude::ExcludePatterns;
 use super::seal::Seal;
 use super::source::{BundleSource, SourceReading, cannot_read, check_names, is_stdin};
 use super::{CourierNode, NO_REPLY, count, remote, show};
@@ -24,6 +23,7 @@ use crate::key::KeyName;
 use crate::routes::outbox::OutboxReply;
 use crate::send::SentFile;
 use crate::wire::{BundleName, Sender};
+use compute_interface::exclude::ExcludePatterns;
 
 /// Pauses before a changed file is read again. They outlast a program that saves a document.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
@@ -42,8 +42,7 @@ pub fn send(
     let mut paths = take_paths(&mut arguments, node)?;
     let (given, patterns) = (paths.len(), ExcludePatterns::new(&arguments.exclude)?);
     let is_list = given > 1 || arguments.files;
-    // The patterns of `send photos --exclude '*' --exclude '!*.jpg'` mean the folder's entries.
-    paths.retain(|it| is_stdin(it) || (!is_list && it.is_dir()) || !patterns.excludes_argument(it));
+    paths.retain(|it| !patterns.excludes_named(it, is_list));
     ensure!(!paths.is_empty(), "--exclude leaves no file to send; change its patterns");
     let (nodes, mut sources) = (NodeFiles::default(), Vec::new());
     for path in &paths {
@@ -164,9 +163,7 @@ impl SendSession<'_> {
         }
         self.report.print_notes();
         if unsent.is_empty() {
-            for pattern in self.patterns.unmatched() {
-                let rule = "a pattern with a `/` starts inside the folder, as in its .gitignore";
-                let warning = format!("`--exclude {pattern}` matches nothing; {rule}");
+            for warning in self.patterns.warnings() {
                 print_error("warning", &warning);
             }
         } else if sources.len() > 1 {

@@ -12,12 +12,12 @@ use compute_interface::terminal::print_error;
 
 use super::CourierNode;
 use super::changes::{ReadFailureSlot, SteadyFile};
-use super::exclude::ExcludePatterns;
 use super::folder::FolderToPack;
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
 use crate::send::SentFile;
 use crate::wire::{BundleName, FileAttributes};
+use compute_interface::exclude::ExcludePatterns;
 
 /// An argument that can be sent. It holds no open file, because there may be thousands.
 pub struct BundleSource {

@@ -13,8 +13,11 @@ use super::kind::{MediaKind, VIDEOS};
 use super::names;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
+use compute_batch::earlier_results::warn_of_earlier;
+use compute_batch::inputs::{InputFilter, InputList, NoInputs, WantedFiles};
 use compute_batch::left_out::count_by_extension;
-use compute_batch::{NewFiles, files, tree};
+use compute_batch::result_names::mirrored_names;
+use compute_batch::{NewFiles, tree};
 use compute_layout::ResultLayout;
 use compute_sandbox::{ArchiveContent, ArchiveEntry, is_file_name, read_archive};
 
@@ -32,7 +35,7 @@ pub struct Sources {
     /// Names that the guest gives to the new files.
     names: Vec<String>,
     /// Other files of the directories, but for new ones of this conversion and their proofs.
-    unreadable: Vec<String>,
+    unreadable: Vec<PathBuf>,
     /// Files that have the names of new ones, and are therefore no sources.
     taken_for_results: HashSet<PathBuf>,
     /// Whether the new files may replace others. Without a directory of their own they may not: the
@@ -58,56 +61,61 @@ impl Deref for Sources {
 impl Sources {
     /// Finds the files, and decides the paths of the new ones. Below `out`, these have the same
     /// directories as the files of a named directory. `to` describes the new files.
-    pub fn find(paths: &[PathBuf], out: Option<&Path>, to: &[String]) -> anyhow::Result<Self> {
-        let find = |kind| Self::of_kind(kind, paths, out, to);
-        // The frames or the audio of a directory that has only videos.
-        let are_directories = paths.iter().all(|path| path.is_dir());
-        let has_none = |kind: &MediaKind| {
-            let expand =
-                |path| files::expand_with_others(std::slice::from_ref(path), kind.extensions);
-            paths.iter().all(|path| expand(path).is_err())
-        };
-        let kind = MediaKind::of(to, paths)?;
-        match find(kind) {
-            Err(_) if are_directories && has_none(kind) && !has_none(&VIDEOS) => find(&VIDEOS),
-            found => found,
-        }
-    }
-
-    fn of_kind(
-        kind: &'static MediaKind,
+    pub fn find(
         paths: &[PathBuf],
+        filter: &InputFilter,
         out: Option<&Path>,
         to: &[String],
     ) -> anyhow::Result<Self> {
-        let (mut sources, mut unreadable): (Vec<Source>, Vec<String>) = Default::default();
-        let mut seen = HashSet::new();
-        for path in paths {
-            check_argument(path, to)?;
-            let path_alone = std::slice::from_ref(path);
-            let (found, others) = files::expand_with_others(path_alone, kind.extensions)?;
-            unreadable.extend(others);
-            for file in found {
-                if !seen.insert(file.clone()) {
-                    continue;
-                }
-                let directory = file.parent().unwrap_or(Path::new("")).to_owned();
-                let below = directory.strip_prefix(path).unwrap_or(Path::new(""));
-                let directory = out.map_or_else(|| directory.clone(), |out| out.join(below));
-                let stem = match file.file_stem().unwrap_or_default() {
-                    stem if stem == "-" => kind.converter.default_stem().into(),
-                    stem => stem.to_owned(),
-                };
-                sources.push(Source { file, directory, stem });
+        let mut kind = MediaKind::of(to, paths)?;
+        paths.iter().try_for_each(|path| check_argument(path, to))?;
+        let search = |paths, kind: &MediaKind| {
+            filter.search(paths, WantedFiles::WithExtension(kind.extensions))
+        };
+        let has_none = |kind| {
+            paths.chunks(1).all(|path| search(path, kind).is_err_and(|it| it.is::<NoInputs>()))
+        };
+        let mut list = match search(paths, kind) {
+            // The frames or the audio of a directory that has only videos.
+            Err(_) if has_none(kind) && !has_none(&VIDEOS) => {
+                kind = &VIDEOS;
+                search(paths, kind)?
             }
+            list => list?,
+        };
+        list.print_notes();
+        let mut seen = HashSet::new();
+        list.files.retain(|file| seen.insert(file.source.clone()));
+        let below = list.files.iter().map(|file| file.below.clone()).collect();
+        // `jan/a.jpg feb/a.jpg` need their own directories too.
+        Self::placed(kind, &list, below, out, to)
+            .or_else(|_| Self::placed(kind, &list, mirrored_names(&list.files)?, out, to))
+    }
+
+    /// `places` has the path of each file below `out`.
+    fn placed(
+        kind: &'static MediaKind,
+        list: &InputList,
+        places: Vec<PathBuf>,
+        out: Option<&Path>,
+        to: &[String],
+    ) -> anyhow::Result<Self> {
+        let mut sources = Vec::new();
+        for (input, place) in list.files.iter().zip(places) {
+            let file = input.source.clone();
+            let place = out.map_or_else(|| file.clone(), |out| out.join(place));
+            let directory = place.parent().unwrap_or(Path::new("")).to_owned();
+            let stem = match file.file_stem().unwrap_or_default() {
+                stem if stem == "-" => kind.converter.default_stem().into(),
+                stem => stem.to_owned(),
+            };
+            sources.push(Source { file, directory, stem });
         }
         let names = names::of(to, kind.converter);
         check_names(&names, kind)?;
         let results = results(&sources, &names, kind);
-        unreadable.retain(|file| {
-            let file = Path::new(file);
-            !results.contains(file) && file.extension() != Some("proof".as_ref())
-        });
+        let mut unreadable = list.others.clone();
+        unreadable.retain(|it| !results.contains(it) && it.extension() != Some("proof".as_ref()));
         let taken_for_results = sources
             .extract_if(.., |source| results.contains(&source.file))
             .map(|source| source.file)
@@ -154,6 +162,14 @@ impl Sources {
             Some(first) => bail!(self.would_replace(first)),
             None => Ok(()),
         }
+    }
+
+    pub fn warn_of_earlier(&self, out: Option<&Path>) {
+        let current = self.iter().flat_map(|source| self.targets(source)).map(|(_, path)| path);
+        let sources = self.iter().map(|source| source.file.as_path());
+        warn_of_earlier(out, sources, &current.collect(), |place| {
+            possible_targets(place, &self.names, self.kind)
+        });
     }
 
     fn would_replace(&self, path: &Path) -> String {
@@ -265,15 +281,20 @@ fn check_argument(path: &Path, to: &[String]) -> anyhow::Result<()> {
 fn results(sources: &[Source], names: &[String], kind: &MediaKind) -> HashSet<PathBuf> {
     let mut results = HashSet::new();
     for source in sources {
-        let whole = source.file.file_name().unwrap_or_default().to_owned();
-        for stem in [source.stem.clone(), whole] {
-            let directory = source.directory.clone();
-            let named = Source { stem, directory, file: PathBuf::new() };
-            let targets = names.iter().map(|name| named.target(name, kind));
-            results.extend(targets.filter(|target| *target != source.file));
-        }
+        let place = source.directory.join(source.file.file_name().unwrap_or_default());
+        let targets = possible_targets(&place, names, kind).into_iter();
+        results.extend(targets.filter(|target| *target != source.file));
     }
     results
+}
+
+/// Returns `out/a.webp` and `out/a.jpg.webp` for the place `out/a.jpg`.
+fn possible_targets(place: &Path, names: &[String], kind: &MediaKind) -> Vec<PathBuf> {
+    let mut targets = Vec::new();
+    for layout in [place.with_extension(""), place.to_owned()].map(ResultLayout::named) {
+        targets.extend(names.iter().map(|name| layout.converted(kind.converter, name)));
+    }
+    targets
 }
 
 /// Refuses new files of several sources that would have one name, such as `a-small.webp` of `a.jpg`
@@ -339,7 +360,9 @@ mod tests {
         }
         let out = out.map(|out| top.path().join(out));
         let paths = [top.path().to_owned()];
-        let sources = Sources::find(&paths, out.as_deref(), &[to.to_owned()]).unwrap();
+        let sources =
+            Sources::find(&paths, &InputFilter::default(), out.as_deref(), &[to.to_owned()])
+                .unwrap();
         let below = |source: &Source| {
             let (_, target) = sources.targets(source).next().unwrap();
             target.strip_prefix(top.path()).unwrap().to_str().unwrap().to_owned()
@@ -381,7 +404,7 @@ mod tests {
         let find = |to: &[&str], more: &str| {
             let to: Vec<String> = to.iter().map(ToString::to_string).collect();
             let paths = [top.path().to_owned(), more.into()];
-            Sources::find(&paths, None, &to).err().unwrap().to_string()
+            Sources::find(&paths, &InputFilter::default(), None, &to).err().unwrap().to_string()
         };
         let error = find(&["small.webp 200", "webp 800"], "-");
         assert!(error.contains("would both become"), "{error}");
@@ -406,7 +429,8 @@ mod tests {
         std::fs::write(&one, "one").unwrap();
         std::fs::write(&other, "other").unwrap();
         let files = [one, other.clone()];
-        let sources = Sources::find(&files, None, &["jpg".to_owned()]).unwrap();
+        let sources =
+            Sources::find(&files, &InputFilter::default(), None, &["jpg".to_owned()]).unwrap();
         let made = MadeFiles::in_state(top.path());
         let new_files = NewFiles::new(made, files.iter().map(|file| &**file), "");
         assert!(sources.check_places(&new_files).is_ok());

@@ -14,7 +14,6 @@ use tokio::sync::Semaphore;
 
 use super::plan::{Plan, PlannedStep};
 use super::proof::{self, VideoProof};
-use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_batch::{BatchClient, of_workload, run_one};
@@ -165,13 +164,8 @@ impl VideoConverter {
         known_output: Option<Digest>,
     ) -> anyhow::Result<RunAnswer> {
         let copy = slice.or(video.is_upload.then_some(video.source));
-        let copy = copy.map(std::path::absolute).transpose()?.map(Binary::of_path);
-        let file = BatchFile {
-            path: Binary::of_path(video.source.to_owned()),
-            copy,
-            known_output,
-            parts: Vec::new(),
-        };
+        let copy = copy.map(std::path::absolute).transpose()?;
+        let file = BatchFile { known_output, ..BatchFile::new(video.source.to_owned(), copy) };
         let request = BatchRequest {
             limits: self.limits,
             no_cache: self.no_cache,

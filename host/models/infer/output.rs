@@ -141,10 +141,14 @@ pub fn extension_of_table(file: &Path) -> &'static str {
     }
 }
 
-/// Returns the output path for `file`: the same name, with `extension` appended unless it has it.
-pub fn path(out: &Path, file: &Path, extension: &str) -> PathBuf {
-    let name = if file == Path::new("-") { Path::new("answer") } else { file };
-    let mut path = out.join(name.file_name().unwrap_or_default());
+/// Returns the paths that an output with this stem can have.
+pub fn paths(stem: &Path) -> Vec<PathBuf> {
+    EXTENSIONS.iter().map(|extension| path(stem, extension)).collect()
+}
+
+/// Returns the path of an output: its stem, with `extension` appended unless it has it.
+pub fn path(stem: &Path, extension: &str) -> PathBuf {
+    let mut path = if stem.ends_with("-") { stem.with_file_name("answer") } else { stem.into() };
     if path.extension().is_none_or(|own| !own.eq_ignore_ascii_case(extension)) {
         path.as_mut_os_string().push(format!(".{extension}"));
     }
@@ -256,13 +260,13 @@ mod tests {
     #[test]
     fn an_output_has_the_name_of_its_input() {
         for (file, extension, expected) in [
-            ("in/cat.jpg", "json", "out/cat.jpg.json"),
+            ("cat.jpg", "json", "out/cat.jpg.json"),
             ("x.npy", "npy", "out/x.npy"),
             ("x.NPY", "npy", "out/x.NPY"),
             ("x.npy", "npz", "out/x.npy.npz"),
             ("-", "json", "out/answer.json"),
         ] {
-            assert_eq!(path(Path::new("out"), Path::new(file), extension), Path::new(expected));
+            assert_eq!(path(&Path::new("out").join(file), extension), Path::new(expected));
         }
     }
 

@@ -13,6 +13,7 @@ use super::{InferArgs, NOTES_MAX};
 use crate::model::Model;
 use crate::notes;
 use compute_base::digest::Digest;
+use compute_batch::result_names::ResultPlaces;
 use compute_batch::{BatchProgress, BatchReporter, FileEnd, FilesSummary, NewFiles};
 use compute_interface::terminal::{ExitStatus, print};
 use compute_layout::ResultLayout;
@@ -22,6 +23,7 @@ use compute_slices::runner::{CacheSource, RunAnswer};
 /// Prints the outputs, or writes them.
 pub struct InferReporter<'a> {
     args: &'a InferArgs,
+    places: Option<ResultPlaces>,
     new_files: NewFiles,
     has_tokenizer: bool,
     /// Extension of the outputs, if their magic bytes do not tell.
@@ -36,7 +38,13 @@ pub struct InferReporter<'a> {
 }
 
 impl<'a> InferReporter<'a> {
-    pub fn new(args: &'a InferArgs, total: usize, new_files: NewFiles, model: &Model) -> Self {
+    pub fn new(
+        args: &'a InferArgs,
+        total: usize,
+        places: Option<ResultPlaces>,
+        new_files: NewFiles,
+        model: &Model,
+    ) -> Self {
         let summary = FilesSummary::new(total, "inputs", "processed");
         let has_tokenizer = model.has_tokenizer();
         let extension = model.kind.map(|_| output::extension_of_format(&args.arguments()));
@@ -44,7 +52,7 @@ impl<'a> InferReporter<'a> {
         let shows_text = is_only && args.out.is_none() && !args.batch.json && !args.describe;
         let shows_text = shows_text && !args.is_subtitles() && !args.is_plain_text();
         let stream = if shows_text { TerminalStream::of(model.kind) } else { None };
-        Self { args, new_files, has_tokenizer, extension, is_only, stream, noted, summary }
+        Self { args, places, new_files, has_tokenizer, extension, is_only, stream, noted, summary }
     }
 
     /// Returns what helps against a failure, if the file is a text for a model without tokenizer.
@@ -61,9 +69,9 @@ impl<'a> InferReporter<'a> {
 
     /// Refuses a command whose outputs would all replace its inputs, before any job runs.
     pub fn check_places(&self, files: &[PathBuf]) -> anyhow::Result<()> {
-        let Some(out) = &self.args.out else { return Ok(()) };
+        let (Some(out), Some(places)) = (&self.args.out, &self.places) else { return Ok(()) };
         let replaces_input = |file: &PathBuf| {
-            let path = self.extension_for(file).map(|it| output::path(out, file, it));
+            let path = self.extension_for(file).map(|it| output::path(places.stem(file), it));
             path.is_some_and(|path| self.new_files.uses(&path))
         };
         ensure!(
@@ -84,8 +92,8 @@ impl<'a> InferReporter<'a> {
 
     /// Returns path and digest of an output that is there already.
     pub fn existing(&self, file: &Path) -> Option<(PathBuf, Digest)> {
-        let out = self.args.out.as_ref().filter(|_| !self.args.batch.no_cache)?;
-        let paths = output::EXTENSIONS.iter().map(|extension| output::path(out, file, extension));
+        let places = self.places.as_ref().filter(|_| !self.args.batch.no_cache)?;
+        let paths = output::paths(places.stem(file)).into_iter();
         let mut there = paths.filter(|path| !self.new_files.uses(path));
         there.find_map(|path| Some((path.clone(), Digest::of(&std::fs::read(path).ok()?))))
     }
@@ -93,7 +101,7 @@ impl<'a> InferReporter<'a> {
     /// Writes an output, and returns its path, its length, and whether it was there.
     fn write(
         &self,
-        out: &Path,
+        stem: &Path,
         file: &Path,
         run: &RunAnswer,
     ) -> anyhow::Result<(PathBuf, u64, bool)> {
@@ -106,7 +114,7 @@ impl<'a> InferReporter<'a> {
                 let output = output.as_ref().context("the node returned no output")?;
                 let extension =
                     self.extension_for(file).unwrap_or_else(|| output::extension(output));
-                let path = output::path(out, file, extension);
+                let path = output::path(stem, extension);
                 self.new_files.write(&path, output)?;
                 path
             }
@@ -126,9 +134,9 @@ impl<'a> InferReporter<'a> {
             "slice_id": run.result.proof.slice_id().as_str(),
             "was_known": run.source != CacheSource::Run,
         });
-        let (line, bytes, was_there) = match &self.args.out {
-            Some(out) => {
-                let (path, bytes, was_there) = self.write(out, file, run)?;
+        let (line, bytes, was_there) = match &self.places {
+            Some(places) => {
+                let (path, bytes, was_there) = self.write(places.stem(file), file, run)?;
                 object["answer"] = json!({ "file": path.to_string_lossy(), "bytes": bytes });
                 let note = if was_there { ", there already" } else { "" };
                 let (file, path) = (file.display(), path.display());

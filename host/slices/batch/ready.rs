@@ -58,7 +58,8 @@ impl BatchRequest {
             timeout: Some(Duration::from_millis(timeout_ms)),
             ..options
         };
-        let slices = self.files.into_iter().map(|BatchFile { path, copy, known_output, parts }| {
+        let slices = self.files.into_iter().map(|file| {
+            let BatchFile { path, copy, known_output, parts, input_name } = file;
             let name = path.into_path();
             // The command has made a copy itself.
             let allowed = if copy.is_some() { Ok(()) } else { nodes.check_path(&name) };
@@ -75,7 +76,10 @@ impl BatchRequest {
                 let slice = slice.with_file_name(file_name.as_deref());
                 let workload = workload.clone().or_else(|| Workload::of_file(&name));
                 let workload = workload.ok_or_else(|| unknown_workload(&name))?;
-                let job = JobSpec { workload, settings: settings.clone() }.completed();
+                let mut job = JobSpec { workload, settings: settings.clone() }.completed();
+                if let Some(name) = &input_name {
+                    Arc::make_mut(&mut job.settings.world).name_input(name);
+                }
                 Ok(RunRequest { job, slice, options: options.clone() })
             };
             let request = open();

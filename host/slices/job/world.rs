@@ -30,7 +30,8 @@ pub struct WorldChoice {
     /// Seed of a WASI program's random bytes [default: other bytes for each job]
     #[arg(help_heading = WORLD_HEADING, long, value_name = "N", value_parser = count)]
     seed: Option<u64>,
-    /// Name of the slice in a WASI program's directory /in [default: `slice`]
+    /// Name of the slice in a WASI program's directory /in [default: `slice`; for a runtime's
+    /// script on the command line, the name of the file]
     #[arg(help_heading = WORLD_HEADING, long, value_name = "NAME", value_parser = parse_name)]
     pub input_name: Option<String>,
     /// Which bytes of a WASI program are the output: `stdout`, `file:NAME` for a file in /out,

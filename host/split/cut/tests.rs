@@ -17,7 +17,12 @@ const fn with_header(rule: RecordRule, lines: u16) -> RecordRule {
 fn cut(bytes: &[u8], rule: RecordRule, part_bytes: u64) -> anyhow::Result<Vec<Vec<u8>>> {
     let file = tempfile::NamedTempFile::new()?;
     file.as_file().write_all(bytes)?;
-    let input = SplitInput { name: "data".into(), path: file.path().into(), rule: Some(rule) };
+    let input = SplitInput {
+        name: "data".into(),
+        path: file.path().into(),
+        guest_name: None,
+        rule: Some(rule),
+    };
     let cut = CutInputs::of(vec![input], part_bytes)?;
     let slice = |index| {
         let mut slice = Vec::new();

@@ -11,7 +11,7 @@ fn said(name: &str, text: &str, choice: RuleChoice) -> (String, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
     let rule = Some(choice.by_content(name, file.path()).unwrap());
-    let input = SplitInput { name: name.into(), path: file.path().into(), rule };
+    let input = SplitInput { name: name.into(), path: file.path().into(), guest_name: None, rule };
     let cut = CutInputs::of(vec![input], 1).unwrap();
     (cut.summary(0).unwrap().unwrap(), cut.warnings(choice).unwrap().concat())
 }

@@ -10,13 +10,16 @@ use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, 
 use crate::files::has_digest;
 use crate::output_check::none_held;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
-use compute_batch::files;
+use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, is_hidden, sources_of};
+use compute_interface::terminal::print_error;
 use compute_layout::ResultLayout;
+use compute_layout::paths::normal_name;
 use compute_slices::verdict::Verdict;
 use compute_split::{CutInputs, GzipContent, SplitInput, SplitProof, gunzip};
 
 pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence> {
-    held.inputs = files::expand_or_all(&held.inputs, files::SLICES)?;
+    let files = input_files(&held, split.rules.len())?;
+    held.inputs = sources_of(&files);
     let is_reduced = split.reduce.is_some();
     let kind = EvidenceKind::Split { rules: split.rules.clone(), is_reduced };
     let mut evidence = Evidence::new(kind, held.clone());
@@ -24,7 +27,7 @@ pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence>
     split.texts.iter().cloned().chain([split.lengths()]).for_each(|it| evidence.add_text(it));
     evidence.jobs.extend(split.parts.iter().map(|it| ClaimedJob::new(it, StepKind::Part, "")));
     if !held.inputs.is_empty()
-        && let Err(why) = cut_inputs(split, &mut evidence)?
+        && let Err(why) = cut_inputs(split, &files, &mut evidence)?
     {
         evidence.links.push(CheckedPart::new(PartRole::Input, PartStatus::NotComparable, why));
     }
@@ -58,19 +61,46 @@ pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence>
     Ok(evidence)
 }
 
+/// Finds the inputs as `run` does. A proof of so many files may also have read hidden ones.
+fn input_files(held: &HeldFiles, count: usize) -> anyhow::Result<Vec<InputFile>> {
+    let search =
+        |filter: &InputFilter| Ok(filter.search(&held.inputs, WantedFiles::SlicesOrAll)?.files);
+    let selected: anyhow::Result<Vec<_>> = search(&held.filter);
+    if selected.as_ref().is_ok_and(|files| files.len() == count) {
+        return selected;
+    }
+    let mut files = search(&held.filter.with_hidden())?;
+    if files.len() != count {
+        // Up to 0.5.0, `run` took the visible files of hidden directories.
+        files.retain(|file| !is_hidden(&file.below) || held.inputs.contains(&file.source));
+    }
+    if files.len() != count {
+        return selected;
+    }
+    print_error("note", &"the job has also read hidden files, or files in hidden directories");
+    Ok(files)
+}
+
 /// Cuts the inputs as the proof says, and gives each part its slice.
-fn cut_inputs(split: &SplitProof, evidence: &mut Evidence) -> anyhow::Result<Result<(), String>> {
+fn cut_inputs(
+    split: &SplitProof,
+    files: &[InputFile],
+    evidence: &mut Evidence,
+) -> anyhow::Result<Result<(), String>> {
     let other = |what, found, claimed| {
-        Ok(Err(format!("the number of {what} is {found}, and {claimed} in the proof")))
+        let remedy = "name the inputs of the job, with its --exclude";
+        Ok(Err(format!("the number of {what} is {found}, and {claimed} in the proof; {remedy}")))
     };
-    let files = &evidence.files.inputs;
     if files.len() != split.rules.len() {
         return other("input files", files.len(), split.rules.len());
     }
     let bytes = split.parts.iter().map(|part| part.job().input.bytes);
     let mut bytes_left = bytes.fold(0, u64::saturating_add);
     let mut inputs = Vec::new();
-    for (path, rule) in files.iter().zip(&split.rules) {
+    // Under another name, a script could miss one file among many.
+    let has_own_names = split.input_names().len() > 1;
+    for (file, rule) in files.iter().zip(&split.rules) {
+        let path = &file.source;
         let name = path.display().to_string();
         let fits = |bytes| {
             ensure!(bytes <= bytes_left, "its content is longer than the parts");
@@ -86,11 +116,20 @@ fn cut_inputs(split: &SplitProof, evidence: &mut Evidence) -> anyhow::Result<Res
                 path
             }
         };
-        inputs.push(SplitInput { name, path, rule: *rule });
+        let own_name = if rule.is_some() { file.name_of_parts() } else { &file.guest_name };
+        let guest_name = has_own_names.then(|| normal_name(own_name));
+        inputs.push(SplitInput { name, path, guest_name, rule: *rule });
     }
     let cut = Arc::new(CutInputs::of(inputs, split.part_bytes)?);
     if cut.parts.len() != split.parts.len() {
         return other("parts", cut.parts.len(), split.parts.len());
+    }
+    for (index, part) in split.parts.iter().enumerate() {
+        let SplitInput { name, guest_name, .. } = cut.input_of(index);
+        let seen = &part.job().world.input_name;
+        if guest_name.as_ref().is_some_and(|own| *own != normal_name(seen)) {
+            return Ok(Err(format!("the guest has seen `{name}` under the name `{seen}`")));
+        }
     }
     for (index, job) in evidence.jobs.iter_mut().enumerate() {
         job.name = format!("`{}`", cut.name_of(index));

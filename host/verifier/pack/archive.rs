@@ -147,7 +147,7 @@ fn held_files(
     let mut models = manifest.omitted.iter().filter(|it| it.kind == OmittedKind::Model);
     parts.omitted_model = models.find_map(|model| HubName::of(model.source.as_ref()));
     let inputs = manifest.inputs.iter().map(|name| path_of(name)).collect();
-    HeldFiles { proof: path_of(&manifest.proof), inputs, outputs: Vec::new() }
+    HeldFiles { proof: path_of(&manifest.proof), inputs, ..HeldFiles::default() }
 }
 
 /// Returns the normalised name of an entry. The files of a tree keep their spelling, by which the

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail, ensure};
 use crate::check::{CheckDepth, check};
 use crate::directory::ProofDirectory;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles};
-use crate::files::{absolute, walk};
+use crate::files::{absolute, blob_at, is_same_path, walk};
 use crate::job_parts::JobParts;
 use crate::kinds::unused_modules;
 use crate::outputs::is_tree;
@@ -74,7 +74,7 @@ impl<'a> PackContents<'a> {
         parts: &'a JobParts,
         options: PackOptions,
     ) -> anyhow::Result<Self> {
-        let HeldFiles { proof, inputs, outputs } = &evidence.files;
+        let HeldFiles { proof, inputs, outputs, .. } = &evidence.files;
         let mut contents = Self::new(proof, parts, options)?;
         let has_outputs_beside =
             !proof.is_dir() && !matches!(evidence.kind, EvidenceKind::Response);
@@ -150,6 +150,15 @@ impl<'a> PackContents<'a> {
             metadata if metadata.is_dir() => (0, EntryContent::Directory),
             metadata => (metadata.len(), EntryContent::File(file.to_owned())),
         };
+        if let Some(PackEntry { content: EntryContent::File(other), .. }) =
+            self.pack.entries.get(&name)
+        {
+            // The names in a pack are UTF-8, so two that are not can become one.
+            ensure!(
+                is_same_path(other, file) || blob_at(other)? == blob_at(file)?,
+                "{other:?} and {file:?} would both be `{name}` in the pack; rename one"
+            );
+        }
         self.pack.entries.insert(name, PackEntry { role, bytes, content });
         Ok(())
     }

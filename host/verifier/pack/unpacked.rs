@@ -140,7 +140,7 @@ impl UnpackedFiles {
         signers: &Signers,
         parts: &JobParts,
     ) -> anyhow::Result<Vec<CheckedPart>> {
-        let mut files = self.files.clone();
+        let mut files = HeldFiles { filter: own.filter, ..self.files.clone() };
         let mut roles = Vec::new();
         for (role, own, packed) in [
             (PartRole::Input, own.inputs, &mut files.inputs),

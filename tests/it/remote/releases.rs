@@ -1,4 +1,4 @@
-//! A buyer and a seller whose releases have different modules for a built-in workload.
+//! A buyer and a seller of different releases.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,6 +9,7 @@ use compute_host::proof::SliceProof;
 
 use super::relay::refusal;
 use super::{Trade, charging};
+use crate::support::wasi::cat;
 use crate::support::{Message, root};
 
 /// The smallest released workload, which is now `mux`.
@@ -91,4 +92,23 @@ fn a_buyer_who_may_not_upload_is_told_of_the_releases() {
     let ran = trade.buyer.node(CONVERT);
     let is_told = ["use the same release", "no `upload`"].iter().all(|it| ran.stderr.contains(it));
     assert!(ran.code != 0 && is_told, "{ran:?}");
+}
+
+#[test]
+fn a_seller_without_the_alias_is_named_and_gets_file_names() {
+    let trade = Trade::new("");
+    trade.buyer.file("own.wat", cat("in/a.csv"));
+    for file in ["root/driver", "script.py", "jan/a.csv", "feb/a.csv"] {
+        trade.buyer.file(file, format!("{file}\n"));
+    }
+    assert_eq!(trade.buyer.run("module add own.wat --name own").code, 0);
+    assert_eq!(trade.buyer.run("runtime add own --module own --root root").code, 0);
+    let _relay = trade.relay(|request, answer| match request.contains("%2Fin%2Fslice") {
+        true => refusal("no_file_name", "`/in/slice` is no name of a file"),
+        false => answer,
+    });
+    let line = "run script.py jan feb --runtime own --output-from stdout --out - --on studio";
+    let ran = trade.buyer.run(line);
+    assert_eq!((ran.code, &*ran.stdout), (0, "jan/a.csv\nfeb/a.csv\n"), "{ran:?}");
+    assert_eq!(ran.stderr.matches("`studio` is older than 0.6.0").count(), 1, "{ran:?}");
 }

@@ -102,8 +102,18 @@ fn a_script_finds_its_part_under_the_name_of_the_input() {
     ends(split(&here, "--runtime own --python script.py t.csv.gz"), 0, "");
     assert_eq!(read(&here, "out/t.csv.gz.output"), MAPPED);
     ends(here.run("verify out/t.csv.gz.proof t.csv.gz"), 0, "agree");
-    here.file("script.py", "open('/in/slice')");
-    ends(split(&here, "--runtime own --python script.py t.csv"), 1, "part 1");
+}
+
+#[test]
+fn the_parts_of_each_file_have_its_name_and_the_alias() {
+    let here = with_runtime(&cat("in/slice"));
+    here.file("in/a.csv.gz", gzip(TABLE));
+    here.file("in/b.csv", TABLE);
+    ends(split(&here, "--runtime own --python script.py --reduce copy --header-lines 1 in"), 0, "");
+    assert_eq!(read(&here, "out/in.output"), MAPPED.repeat(2));
+    ends(here.run("verify out/in.proof in"), 0, "agree");
+    std::fs::rename(here.path("in/b.csv"), here.path("in/c.csv")).unwrap();
+    ends(here.run("verify out/in.proof in"), 2, "has seen `in/c.csv` under the name `b.csv`");
 }
 
 #[test]

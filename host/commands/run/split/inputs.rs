@@ -7,9 +7,11 @@ use anyhow::{Context as _, ensure};
 use tempfile::TempPath;
 
 use super::SplitArgs;
+use crate::step::JobStep;
 use compute_base::node_files::NodeFiles;
 use compute_base::storage::Reserve;
 use compute_batch::Spool;
+use compute_batch::inputs::InputFile;
 use compute_split::{CutInputs, RuleChoice, SplitInput, gunzip};
 
 /// Space that decompressed inputs leave free.
@@ -35,7 +37,8 @@ impl InputCopies {
         &mut self,
         args: &SplitArgs,
         named: &[PathBuf],
-        paths: &[PathBuf],
+        files: &[InputFile],
+        map: &JobStep,
         out: &Path,
     ) -> anyhow::Result<Vec<NamedCut>> {
         let (nodes, results) = (NodeFiles::default(), out.canonicalize()?);
@@ -47,14 +50,18 @@ impl InputCopies {
             );
         }
         let mut inputs = Vec::new();
-        for path in paths {
+        for file in files {
+            let path = &file.source;
             let name = path.display().to_string();
             let copy = self.spool.copy_of(path, u64::MAX)?;
             if copy.is_none() {
                 nodes.check_path(path).with_context(|| format!("cannot open slice `{name}`"))?;
             }
             let path = copy.unwrap_or_else(|| path.clone());
-            let mut input = SplitInput { name, path, rule: None };
+            let own_name =
+                if args.split.is_some() { file.name_of_parts() } else { &file.guest_name };
+            let guest_name = map.sees_file_names().then(|| own_name.to_owned());
+            let mut input = SplitInput { name, path, guest_name, rule: None };
             if args.split.is_some() {
                 let found = self.find_rule(&mut input, args.choice());
                 found.with_context(|| format!("cannot split `{}`", input.name))?;
@@ -65,9 +72,11 @@ impl InputCopies {
             Ok(NamedCut { name, cut: CutInputs::of(inputs, args.split.unwrap_or(0))?.into() })
         };
         match (&args.reduce, named) {
-            (None, _) => {
-                paths.iter().zip(inputs).map(|(path, it)| job(path.clone(), vec![it])).collect()
-            }
+            (None, _) => files
+                .iter()
+                .zip(inputs)
+                .map(|(file, it)| job(file.source.clone(), vec![it]))
+                .collect(),
             (_, [only]) if only.file_name().is_none() => {
                 Ok(vec![job(only.canonicalize()?, inputs)?])
             }

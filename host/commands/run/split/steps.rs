@@ -1,6 +1,7 @@
 //! The steps of a job of many parts, as batches of one slice each.
 
 use std::collections::{BTreeMap, HashSet};
+use std::io;
 use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -18,7 +19,7 @@ use compute_batch::{
 use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
 use compute_slices::batch::{AssetSource, BatchFile, BatchRequest};
 use compute_slices::runner::{CacheSource, JobBacklog, RunAnswer};
-use compute_split::{CutInputs, LENGTHS_ASSET, PartSteps};
+use compute_split::{CutInputs, LENGTHS_ASSET, PartSteps, SplitInput};
 
 const SHOW_EVERY: Duration = Duration::from_millis(500);
 
@@ -43,8 +44,9 @@ impl StepRequests {
     ) -> anyhow::Result<Vec<EstimatedWork>> {
         let (index, slice) = (cut.parts.len() / 2, NamedTempFile::new()?);
         cut.write(index, &mut slice.as_file())?;
-        let request = self.map.clone().kept_here();
-        let answer = run_on(client, request, &cut.name_of(index), slice.path(), None).await?;
+        let files = vec![part_file(cut.input_of(index), &cut.name_of(index), slice.path())?];
+        let answer =
+            run_one(client, BatchRequest { files, ..self.map.clone().kept_here() }).await?;
         let parts = cut.parts.iter().chain(self.reduce.as_ref().map(|_| &cut.parts[index]));
         let (runs, bytes) = (parts.clone().count(), parts.map(|part| part.bytes).sum());
         Ok(WorkSample::of_files(vec![answer.result.proof.claim().clone()], runs as u64, bytes)
@@ -71,30 +73,14 @@ pub fn files_in(tree: &[u8]) -> Result<BTreeMap<String, &[u8]>, ArchiveError> {
     Ok(files)
 }
 
-pub async fn run_on(
-    client: &BatchClient,
-    request: BatchRequest,
-    name: &str,
-    slice: &Path,
-    known_output: Option<Digest>,
-) -> anyhow::Result<RunAnswer> {
-    run_one(client, on_slice(request, name, slice, known_output)?).await
+/// Returns the slice of a step. `name` is for messages.
+pub fn step_file(name: &str, slice: &Path) -> io::Result<BatchFile> {
+    Ok(BatchFile::new(name.into(), Some(std::path::absolute(slice)?)))
 }
 
-fn on_slice(
-    request: BatchRequest,
-    name: &str,
-    slice: &Path,
-    known_output: Option<Digest>,
-) -> anyhow::Result<BatchRequest> {
-    let copy = Some(Binary::of_path(std::path::absolute(slice)?));
-    let files = vec![BatchFile {
-        path: Binary::of_path(name.into()),
-        copy,
-        known_output,
-        parts: Vec::new(),
-    }];
-    Ok(BatchRequest { files, ..request })
+/// Does the same for a part of `input`.
+pub fn part_file(input: &SplitInput, name: &str, slice: &Path) -> io::Result<BatchFile> {
+    Ok(BatchFile { input_name: input.guest_name.clone(), ..step_file(name, slice)? })
 }
 
 /// Runs the steps, and shows their progress and their logs.
@@ -124,10 +110,9 @@ impl<'a> CommandSteps<'a> {
         &self,
         request: BatchRequest,
         name: &str,
-        slice: &Path,
-        known_output: Option<Digest>,
+        file: BatchFile,
     ) -> anyhow::Result<RunAnswer> {
-        let request = on_slice(request, name, slice, known_output)?;
+        let request = BatchRequest { files: vec![file], ..request };
         let mut log = String::new();
         let answer = run_one_logged(self.client, request, &mut log).await;
         answer.inspect_err(|_| self.bar.lock().suspend(|| print_timeout_log(name, &log)))
@@ -165,11 +150,13 @@ impl PartSteps for CommandSteps<'_> {
 
     async fn map(
         &self,
+        input: &SplitInput,
         name: &str,
         slice: &Path,
         known: Option<Digest>,
     ) -> anyhow::Result<RunAnswer> {
-        let answer = self.run(self.requests.map.clone(), name, slice, known).await?;
+        let file = BatchFile { known_output: known, ..part_file(input, name, slice)? };
+        let answer = self.run(self.requests.map.clone(), name, file).await?;
         let is_sampled = self.sampled.contains(&answer.result.proof.job().input.blake3);
         let is_known = answer.source != CacheSource::Run && (known.is_some() || !is_sampled);
         self.known_parts.fetch_add(is_known.into(), Ordering::Relaxed);
@@ -181,7 +168,8 @@ impl PartSteps for CommandSteps<'_> {
     async fn reduce(&self, slice: &Path, lengths: Vec<u8>) -> anyhow::Result<Option<RunAnswer>> {
         let Some(request) = &self.requests.reduce else { return Ok(None) };
         let name = "the reduce step";
-        let run = |step| self.run(with_lengths(step, lengths.clone()), name, slice, None);
+        let file = step_file(name, slice)?;
+        let run = |step| self.run(with_lengths(step, lengths.clone()), name, file.clone());
         let mut answer = run(self.requests.reduce_as_tree.as_ref().unwrap_or(request)).await?;
         if self.requests.reduce_as_tree.is_some() {
             let tree = answer.result.output.as_deref().filter(|_| answer.result.outcome.is_done());

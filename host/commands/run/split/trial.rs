@@ -3,29 +3,31 @@
 
 use std::collections::HashSet;
 use std::io::Write as _;
-use std::path::Path;
 
 use futures_util::future::join_all;
 use tempfile::NamedTempFile;
 
 use super::compare::{are_alike, excerpt};
-use super::steps::{STDOUT_FILE, StepRequests, files_in, run_on, with_lengths};
+use super::steps::{STDOUT_FILE, StepRequests, files_in, part_file, step_file, with_lengths};
 use crate::print_error;
 use compute_base::digest::Digest;
-use compute_batch::BatchClient;
+use compute_batch::{BatchClient, run_one};
 use compute_interface::client::NodeClient;
 use compute_sandbox::{OutputSource, is_file_name};
-use compute_slices::batch::BatchRequest;
+use compute_slices::batch::{BatchFile, BatchRequest};
 use compute_slices::runner::{CacheSource, RunAnswer};
-use compute_split::{CutInputs, GuestFailure, is_text};
+use compute_split::{CutInputs, GuestFailure, SplitInput, is_text};
 
 /// The files of a tree that are compared. Other formats have random ids, or unrounded numbers.
 const COMPARED_EXTENSIONS: [&str; 6] = [".txt", ".csv", ".tsv", ".json", ".md", ".png"];
+
+const SAMPLE: &str = "the sample";
 
 pub struct SampleRuns<'a> {
     pub client: &'a BatchClient,
     /// The slices that these runs have added to the cache.
     pub new_slices: HashSet<Digest>,
+    printed: HashSet<String>,
 }
 
 /// The comparison of a sample that ran whole and in several cuts.
@@ -42,7 +44,15 @@ pub enum SampleFinding {
 
 impl<'a> SampleRuns<'a> {
     pub fn new(client: &'a BatchClient) -> Self {
-        Self { client, new_slices: HashSet::new() }
+        Self { client, new_slices: HashSet::new(), printed: HashSet::new() }
+    }
+
+    /// Prints a message that the jobs of many files may share.
+    pub fn print_once(&mut self, kind: &str, message: String) {
+        if !self.printed.contains(&message) {
+            print_error(kind, &message);
+            self.printed.insert(message);
+        }
     }
 
     pub async fn compare(
@@ -58,8 +68,9 @@ impl<'a> SampleRuns<'a> {
             return not_run("a remote may charge for it; try a small input without --on");
         }
         let Some(sample) = cut.sample()? else { return not_run("each part is a whole file") };
-        let name = &cut.inputs[sample.input].name;
-        let whole = match self.result_of(requests, &[sample.whole()?]).await {
+        let input = &cut.inputs[sample.input];
+        let name = &input.name;
+        let whole = match self.result_of(requests, input, &[sample.whole()?]).await {
             Ok(whole) => whole,
             Err(error) => {
                 return not_run(&format!("they fail on the start of `{name}`: {error:#}"));
@@ -69,7 +80,7 @@ impl<'a> SampleRuns<'a> {
         let mut alike_cuts = 0;
         for parts in sample.cuts() {
             let parts = parts?;
-            let (whole, in_parts) = match self.result_of(requests, &parts).await {
+            let (whole, in_parts) = match self.result_of(requests, input, &parts).await {
                 Ok(in_parts) if are_alike(&whole, &in_parts) => {
                     alike_cuts += 1;
                     continue;
@@ -96,8 +107,11 @@ impl<'a> SampleRuns<'a> {
         as_tree: &BatchRequest,
         cut: &CutInputs,
     ) -> anyhow::Result<Option<OutputSource>> {
-        let sample = cut.sample()?.map(|it| it.whole()).transpose()?;
-        let slice = sample.as_ref().map_or(&*cut.inputs[0].path, NamedTempFile::path);
+        let sample = cut.sample()?;
+        let input = &cut.inputs[sample.as_ref().map_or(0, |sample| sample.input)];
+        let sample = sample.map(|it| it.whole()).transpose()?;
+        let slice =
+            part_file(input, SAMPLE, sample.as_ref().map_or(&input.path, NamedTempFile::path))?;
         // The job itself reports a failure.
         let Ok(tree) = self.output_of(as_tree.clone(), slice).await else { return Ok(None) };
         let mut files = files_in(&tree)?;
@@ -105,7 +119,7 @@ impl<'a> SampleRuns<'a> {
         let Some((first, content)) = files.first_key_value() else { return Ok(None) };
         if files.len() == 1 && !has_printed && is_text(content) && is_file_name(first) {
             let why = "the script prints nothing, so the output of each part is its file";
-            print_error("note", &format_args!("{why} `{first}`"));
+            self.print_once("note", format!("{why} `{first}`"));
             return Ok(Some(OutputSource::File(first.clone())));
         }
         let names: Vec<_> = files.keys().map(String::as_str).collect();
@@ -114,7 +128,7 @@ impl<'a> SampleRuns<'a> {
             by `--output-from file:NAME`, or write the files in a reduce step",
             names.join("`, `")
         );
-        print_error("warning", &warning);
+        self.print_once("warning", warning);
         Ok(None)
     }
 
@@ -122,11 +136,15 @@ impl<'a> SampleRuns<'a> {
     async fn result_of(
         &mut self,
         requests: &StepRequests,
+        input: &SplitInput,
         parts: &[NamedTempFile],
     ) -> anyhow::Result<String> {
         let mut joined = NamedTempFile::new()?;
         let mut lengths = Vec::new();
-        let runs = parts.iter().map(|part| self.run(requests.map.clone(), part.path()));
+        let mut runs = Vec::new();
+        for part in parts {
+            runs.push(self.run(requests.map.clone(), part_file(input, SAMPLE, part.path())?));
+        }
         let answers = join_all(runs).await;
         // All answers are recorded, also those after a failure.
         let outputs: Vec<_> = answers.into_iter().map(|answer| self.record(&answer?)).collect();
@@ -138,7 +156,8 @@ impl<'a> SampleRuns<'a> {
         let Some(reduce) = requests.reduce_as_tree.as_ref().or(requests.reduce.as_ref()) else {
             return Ok(as_text(&std::fs::read(joined.path())?));
         };
-        let output = self.output_of(with_lengths(reduce, lengths), joined.path()).await?;
+        let slice = step_file(SAMPLE, joined.path())?;
+        let output = self.output_of(with_lengths(reduce, lengths), slice).await?;
         if reduce.world.output != OutputSource::Tree {
             return Ok(as_text(&output));
         }
@@ -149,13 +168,17 @@ impl<'a> SampleRuns<'a> {
         Ok(printed + &texts.collect::<String>())
     }
 
-    async fn output_of(&mut self, request: BatchRequest, slice: &Path) -> anyhow::Result<Vec<u8>> {
+    async fn output_of(
+        &mut self,
+        request: BatchRequest,
+        slice: BatchFile,
+    ) -> anyhow::Result<Vec<u8>> {
         let answer = self.run(request, slice).await?;
         self.record(&answer)
     }
 
-    async fn run(&self, request: BatchRequest, slice: &Path) -> anyhow::Result<RunAnswer> {
-        run_on(self.client, request, "the sample", slice, None).await
+    async fn run(&self, request: BatchRequest, slice: BatchFile) -> anyhow::Result<RunAnswer> {
+        run_one(self.client, BatchRequest { files: vec![slice], ..request }).await
     }
 
     /// Records the slice of a new run, and returns the output.

@@ -1,4 +1,4 @@
-//! `courier send --exclude`: patterns in the syntax of `.gitignore`.
+//! `--exclude`: patterns in the syntax of `.gitignore`.
 
 use std::cell::Cell;
 use std::path::{Component, Path, PathBuf};
@@ -44,14 +44,21 @@ impl ExcludePatterns {
 
     /// Returns whether an argument is excluded. Its parents count if it is a path below the working
     /// directory.
-    pub fn excludes_argument(&self, path: &Path) -> bool {
+    pub fn excludes_named(&self, path: &Path, is_in_list: bool) -> bool {
+        // The patterns of `photos --exclude '*' --exclude '!*.jpg'` mean the folder's entries.
+        if self.0.is_empty() || path == Path::new("-") || !is_in_list && path.is_dir() {
+            return false;
+        }
         let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
         let is_below = path.components().all(|it| matches!(it, Component::Normal(_)));
         let paths = path.ancestors().take(if is_below { usize::MAX } else { 1 });
         paths.filter(|it| it.file_name().is_some()).any(|it| self.excludes(it, it.is_dir()))
     }
 
-    pub fn unmatched(&self) -> impl Iterator<Item = &str> {
-        self.0.iter().filter(|it| !it.has_matched.get()).map(|it| it.text.as_str())
+    /// Returns a warning for each pattern that has matched nothing so far.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let rule = "a pattern with a `/` starts inside the folder, as in its .gitignore";
+        let unmatched = self.0.iter().filter(|it| !it.has_matched.get());
+        unmatched.map(move |it| format!("`--exclude {}` matches nothing; {rule}", it.text))
     }
 }
