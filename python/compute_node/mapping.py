@@ -13,6 +13,7 @@ from typing import NamedTuple
 
 from .checking import JobProof
 from .errors import ComputeError, FalseResponse, MapFailed, NodeError
+from .inputs import LOG, InputFile, InputFilter, earlier_results, first_of, list_files
 from .job import Job, arguments, asset_list, hold_assets
 from .order import CONVERTERS, Order, accept
 from .peer import Guest, Peer
@@ -41,6 +42,7 @@ def run_files(
     peer: Peer,
     guest: str,
     files: FileName | Iterable[FileName],
+    filter: InputFilter,
     out: FileName | None,
     suffix: str,
     jobs: int,
@@ -48,12 +50,17 @@ def run_files(
 ) -> list[Result]:
     refuse_url(files)
     refuse_url(out)
-    listed = list_files(files, out)
+    listed = list_files(files, out, filter)
+    for note in filter.notes():
+        LOG.warning(note)
     if out is None:
-        items = [Item(file) for _, file in listed]
+        items = [Item(file) for file, _ in listed]
     else:
         extension = format_of(guest, job) if suffix == OUTPUT else None
         items = place(listed, Path(out), suffix, extension)
+        if earlier := earlier_results(listed, Path(out)):
+            rule = "earlier results stay under other names, and may be stale"
+            LOG.warning("%s: %s; remove them, or choose another `out`", rule, first_of(earlier))
     job = hold_assets(job)
     # A result on disk must be of the module that has the name now.
     peer.current_module(Guest.named(guest))
@@ -113,25 +120,6 @@ def concerns_one(error: Exception) -> bool:
     return not isinstance(error, NodeError) or error.status in STATUSES_OF_ONE
 
 
-def list_files(
-    files: FileName | Iterable[FileName], out: FileName | None
-) -> list[tuple[str, Path]]:
-    """Returns each file with the name of its result: its path below the folder, or its own name."""
-    if not isinstance(files, (str, os.PathLike)):
-        return [(file.name, file) for file in map(Path, files)]
-    if not os.path.isdir(files):
-        return [(Path(files).name, Path(files))]
-    results = None if out is None else os.path.abspath(out)
-    if results == os.path.abspath(files):
-        raise ValueError(f"the results would be among the files in {files}; choose another `out`")
-    found: list[Path] = []
-    for folder, folders, names in os.walk(files):
-        inner = [name for name in folders if os.path.abspath(Path(folder, name)) != results]
-        folders[:] = sorted(name for name in inner if not name.startswith("."))
-        found += [Path(folder, name) for name in sorted(names) if not name.startswith(".")]
-    return [(str(file.relative_to(files)), file) for file in found if file.is_file()]
-
-
 def format_of(guest: str, job: Job) -> str | None:
     """Returns the format of a new image or audio, which its name should end with."""
     args = arguments(job)
@@ -146,7 +134,7 @@ def is_same_file(one: Path, other: Path) -> bool:
 
 
 def place(
-    listed: list[tuple[str, Path]], out: Path, suffix: str, extension: str | None = None
+    listed: list[InputFile], out: Path, suffix: str, extension: str | None = None
 ) -> list[Item]:
     """Returns each file with those of its result. None of them may replace another file."""
 
@@ -154,8 +142,8 @@ def place(
         named = None if extension is None else out / f"{name}.{extension}"
         return Item(file, out / f"{name}{suffix}", out / f"{name}.proof", named)
 
-    items = [item_of(name, file) for name, file in listed]
-    used = {os.path.abspath(file) for _, file in listed}
+    items = [item_of(name, file) for file, name in listed]
+    used = {os.path.abspath(file) for file, _ in listed}
     for item in items:
         for path in (item.target, item.proof, item.named):
             if path is None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from .connection import Connection, Params
 from .errors import FalseResponse, NodeError
+from .inputs import InputFilter
 from .job import Job, Policy, RunBody, given, query
 from .local import LocalNode
 from .mapping import OUTPUT, run_files
@@ -156,21 +157,26 @@ class Node:
         out: FileName | None = None,
         suffix: str = OUTPUT,
         jobs: int = 8,
+        hidden: bool = False,
+        exclude: str | Iterable[str] | None = None,
         **job: Unpack[Job],
     ) -> list[Result]:
         """Runs a guest on each file, `jobs` at once, and returns the results in the files' order.
 
-        `files` may also be a folder: all visible files below it. The output and the proof of
-        `a.txt` go to `a.txt.output` and `a.txt.proof` in the folder `out`; `suffix` replaces
-        `.output`. A new image or audio also has a name that ends in its format, such as
-        `a.jpg.webp`. Without `out`, all outputs are in memory.
+        `files` may also be a folder: all visible files below it, or with `hidden` all. `exclude`
+        leaves out files, in the syntax of `.gitignore`.
+
+        The output and the proof of `a.txt` go to `a.txt.output` and `a.txt.proof` in the folder
+        `out`; `suffix` replaces `.output`. A new image or audio also has a name that ends in its
+        format, such as `a.jpg.webp`. Without `out`, all outputs are in memory.
 
         A result that is there already is skipped, if its proof is of the same bytes, module,
         options and node. So after an error or Ctrl-C, the same call runs only what is missing.
 
         If some files have no result, the others are finished, and `MapFailed` then has the errors.
         """
-        return run_files(self._peer, guest, files, out, suffix, jobs, given(job))
+        filter = InputFilter(hidden, exclude)
+        return run_files(self._peer, guest, files, filter, out, suffix, jobs, given(job))
 
     def split(
         self,

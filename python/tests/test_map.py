@@ -111,7 +111,7 @@ class MapTest(NodeTest):
         files, out = self.write_files(3), self.here / "out"
         (self.here / "0.txt").write_text("another one")
         for given, folder, suffix in [
-            ([files[0], self.here / "0.txt"], out, ".output"),
+            ([files[0], files[0]], out, ".output"),
             (files, files[0].parent, ""),
             (files, out, ".proof"),
             (files[0].parent, files[0].parent, ".output"),
