@@ -6,7 +6,7 @@ import os
 import re
 import tempfile
 import unittest
-from concurrent.futures import ProcessPoolExecutor
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 from contextlib import chdir
 from multiprocessing import get_context
 from pathlib import Path
@@ -34,11 +34,11 @@ def die_before_a_proof(mark: Path) -> None:
     """Makes this worker end between an output and its proof, unless another has done so."""
     put = Folder.put
 
-    def put_or_die(folder: Folder, file: Path, name: str) -> None:
+    def put_or_die(folder: Folder, file: Path, name: str) -> str:
         if name.endswith(".proof") and not mark.exists():
             mark.touch()
             os._exit(1)
-        put(folder, file, name)
+        return put(folder, file, name)
 
     Folder.put = put_or_die
 
@@ -104,8 +104,10 @@ class DaskTest(unittest.TestCase):
             self.fs.pipe_file(f"letters/r/{name}", data)
         self.fs.rm_file("letters/r/out/deleted.output")
         self.check(verify_files(**self.call), 1, failed="* damaged deleted fails")
-        self.check(map_files(**self.call), 3, 1, "fails")
-        self.assertEqual(self.fs.glob("letters/r/out/*fails*"), [])
+        report = map_files(**self.call)
+        self.check(report, 3, 1, "fails")
+        self.assertEqual(list(report.stale), ["fails"])
+        self.assertEqual(self.fs.cat_file("letters/r/out/fails.output"), b"1")
         self.call["files"] = "s3://letters/r/same"
         for change in [{"args": "x"}, {"assets": {"a": "echo.wat"}}, {"guest": "words.wasm"}]:
             self.call.update(change)
@@ -135,6 +137,26 @@ class DaskTest(unittest.TestCase):
         listed = run_program(Path("data"), "list", "--search", ".csv", "--json")
         for name in "sales.csv", ".hidden.csv":
             self.assertIn(name, str(listed.stdout))
+
+    def requests(self, **change: object) -> list[str]:
+        call = s3fs.S3FileSystem._call_s3
+        with (
+            patch.object(s3fs.S3FileSystem, "_call_s3", autospec=True, side_effect=call) as calls,
+            ThreadPoolExecutor(2) as pool,
+        ):
+            self.assertEqual(map_files(**self.call | change | {"engine": pool}).failed, {})
+        return [it.args[1] for it in calls.call_args_list]
+
+    def test_an_object_costs_few_requests_and_no_deletion(self) -> None:
+        count = 10
+        self.given("cost", {f"{number}/a": b"%d" % number for number in range(count)})
+        keys = [f"s3://letters/cost/{number}/a" for number in range(count)]
+        listed = {"files": keys, "out": "s3://results/cost-of-keys"}
+        # A first call, a repeat, and another job. The listings take fewer than `count` requests.
+        for form, expected in ({}, [5, 1, 5]), (listed, [6, 2, 6]):
+            calls = [self.requests(**form, **job) for job in ({}, {}, {"seed": 1})]
+            self.assertEqual([len(call) // count for call in calls], expected, calls)
+            self.assertNotIn("delete", str(calls))
 
     def test_an_empty_match_is_an_error(self) -> None:
         self.given("none", {})

@@ -31,6 +31,7 @@ class Recipe:
         is_file = not isinstance(guest, str) or guest.endswith(GUEST_FILES) or "/" in guest
         self.guest = Path(guest).name
         self.code = Path(guest).read_bytes() if is_file else None
+        self.is_script = self.guest.endswith((".py", ".js"))
         self.workload = self.guest if guest in REFERENCES else "module"
         self.assets = [b"".join(opener(asset)().pieces) for asset in asset_list(job)]
         self.asset_names = asset_names(job) or [str(index) for index in range(len(self.assets))]

@@ -1,14 +1,14 @@
-"""Objects in a file system of fsspec. Only `match` takes a pattern: all other names are literal."""
+"""Objects in a file system of fsspec. All names are literal."""
 
 from __future__ import annotations
 
+import mimetypes
 import os
-import re
 import shutil
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
-from typing import IO, Any, cast
+from typing import Any
 
 import fsspec  # type: ignore[import-untyped]
 
@@ -16,6 +16,8 @@ from ..run import replace_file
 from ..sources import FileName, digest_of
 
 BLOCK_BYTES = 8 << 20
+# An object of this size is one request from memory, whose response has its ETag.
+PIPED_BYTES_MAX = 64 << 20
 
 
 class Folder:
@@ -30,75 +32,59 @@ class Folder:
     def path(self, name: str) -> str:
         if {"", ".", ".."} & set(name.split("/")):
             raise ValueError(f"`{name}` has an empty part, `.` or `..`; rename the object")
-        return f"{self.root}/{name}"
+        return f"{self.root}/{name}" if self.root or self.is_local else name
 
-    def open(self, name: str) -> IO[bytes]:
-        return cast("IO[bytes]", self.fs.open(self.path(name), "rb", block_size=BLOCK_BYTES))
+    def url(self, name: str) -> str:
+        """Returns the same text for each spelling of an object's directory."""
+        directory, _, base = f"{self.root}/{name}".rpartition("/")
+        if self.is_local:
+            return os.path.join(os.path.realpath(f"{directory}/"), base)
+        return str(self.fs.unstrip_protocol(f"{directory}/{base}".lstrip("/")))
 
-    def version(self, name: str) -> str:
+    def tags(self) -> dict[str, str]:
+        """Lists all objects, with their ETags if the store has such."""
+        found = self.fs.find(self.root, detail=True).items()
+        return {path[len(self.root) + 1 :]: tag_of(info) for path, info in found if path[-1] != "/"}
+
+    def version(self, name: str, tag: str) -> str:
         """Returns a text that changes with the content: the store's ETag, or else a digest."""
-        info = self.fs.info(self.path(name))
-        if tag := info.get("ETag") or info.get("etag"):
-            return str(tag)
-        with self.open(name) as file:
+        if tag := tag or tag_of(self.fs.info(self.path(name))):
+            return tag
+        with self.fs.open(self.path(name), "rb", block_size=BLOCK_BYTES) as file:
             return str(digest_of(file)["blake3"])
-
-    def find(self, name: str) -> list[str]:
-        """Returns the object of this name, or those below it."""
-        paths = self.fs.find(self.path(name))
-        return [path[len(self.root) + 1 :] for path in paths if not path.endswith("/")]
 
     def get(self, name: str, file: Path) -> None:
         file.parent.mkdir(parents=True, exist_ok=True)
-        with self.open(name) as source, file.open("wb") as target:
-            shutil.copyfileobj(source, target)
+        self.fs.get_file(self.path(name), str(file))
 
-    def put(self, file: Path, name: str) -> None:
-        """Writes an object whole or not at all."""
+    def put(self, file: Path, name: str) -> str:
+        """Writes an object whole or not at all. Returns its ETag, if the store has sent it."""
         path = self.path(name)
-        if not self.is_local:
-            self.fs.put_file(str(file), path)
-            return
-        Path(path).parent.mkdir(parents=True, exist_ok=True)
-        with file.open("rb") as source, replace_file(path) as target:
-            shutil.copyfileobj(source, target)
-
-    def remove(self, name: str) -> None:
-        path = self.path(name)
-        if self.is_local and os.path.isdir(path):
-            shutil.rmtree(path)
+        if self.is_local:
+            if os.path.isdir(path):
+                # Fails unless the files of a former tree are gone.
+                for directory, _, _ in os.walk(path, topdown=False):
+                    os.rmdir(directory)
+            Path(path).parent.mkdir(parents=True, exist_ok=True)
+            with file.open("rb") as source, replace_file(path) as target:
+                shutil.copyfileobj(source, target)
+        elif "s3" in self.fs.protocol and file.stat().st_size <= PIPED_BYTES_MAX:
+            kind, _ = mimetypes.guess_type(file)
+            headers = {"ContentType": kind} if kind else {}
+            return tag_of(self.fs.pipe_file(path, file.read_bytes(), **headers) or {})
         else:
-            with suppress(FileNotFoundError):
-                self.fs.rm_file(path)
+            self.fs.put_file(str(file), path)
+        return ""
+
+    def remove(self, name: str, top: str) -> None:
+        """Removes an object, and the directories up to `top` that are then empty."""
+        with suppress(FileNotFoundError):
+            self.fs.rm_file(self.path(name))
+        with suppress(OSError):
+            while self.is_local and name.startswith(f"{top}/"):
+                name = name.rpartition("/")[0]
+                os.rmdir(self.path(name))
 
 
-def match(pattern: Folder, out: Folder) -> tuple[str, dict[str, int]]:
-    """Returns the directory before the first wildcard, and the size of each input below it."""
-    fs, path = pattern.fs, pattern.root
-    fixed = re.split(r"[*?[]", path)[0]
-    if fs.isfile(path):
-        root = path.rpartition("/")[0]
-        found = {path: fs.info(path)}
-    elif fixed == path or fs.isdir(path):
-        root = path
-        below = fs.find(path, detail=True)
-        found = {name: info for name, info in below.items() if "/." not in name[len(root) :]}
-    else:
-        root = fixed.rpartition("/")[0]
-        found = fs.glob(path, detail=True)
-    is_inside = fs.protocol == out.fs.protocol and f"{out.root}/".startswith(f"{root}/")
-    if is_inside and out.root == root:
-        raise ValueError(f"`{root}` has the inputs; give the results a directory of their own")
-    sizes = {
-        name[len(root) + 1 :]: info["size"] or 0
-        for name, info in sorted(found.items())
-        if info["type"] != "directory" and not name.endswith("/")
-        if not (is_inside and name.startswith(f"{out.root}/"))
-    }
-    if not sizes:
-        raise FileNotFoundError(f"no object matches `{path}`; check the pattern and the access")
-    for name in sizes:
-        for clash in re.finditer(r"\.(output|proof)/", name):
-            if (other := name[: clash.start()]) in sizes:
-                raise ValueError(f"the results of `{name}` and `{other}` overlap; rename one")
-    return root, sizes
+def tag_of(info: Mapping[str, Any]) -> str:
+    return str(info.get("ETag") or info.get("etag") or "")
