@@ -91,10 +91,10 @@ class MapFiles(unittest.TestCase):
         self.assertEqual(run_program(self.data, "verify", "out", "in/2").returncode, 0)
 
     def test_another_runtime_repeats_a_script(self) -> None:
-        Path("script.py").write_text("import pandas")
+        Path("inference.py").write_text("import pandas")
         for root, done in ("in/1", 1), ("in/1", 0), ("in/2", 1):
             run_program(self.data, "runtime", "add", "python-data", "--module=echo", "--root", root)
-            report = self.map("in/1", "script.py", output="stdout")
+            report = self.map("in/1", "inference.py", output="stdout")
             self.assertEqual((report.done, report.failed), (done, {}))
 
     def test_a_list_is_named_as_by_run(self) -> None:

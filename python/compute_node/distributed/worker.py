@@ -103,6 +103,14 @@ class Batch:
             raise ComputeError(said or f"`{words[0]}` has ended with status {ended.returncode}")
         return lines
 
+    def run_options(self) -> list[str]:
+        """Names the guest by an option. As a path, `inference.py` can be taken for a slice."""
+        if self.plan.recipe.workload != "module":
+            return [f"--workload={self.plan.recipe.workload}", *self.job]
+        guest, *options = self.job
+        option = {".py": "--python", ".js": "--javascript"}.get(Path(guest).suffix, "--module")
+        return [f"{option}={guest.removeprefix('--module=')}", *options]
+
     def job_digests(self) -> list[str]:
         recipe = self.plan.recipe
         if recipe.workload != "module":
@@ -116,7 +124,7 @@ class Batch:
         """Returns the interpreter that `run` selects. A run that stops at once has its digests."""
         if not self.plan.recipe.is_script:
             return []
-        line = self.call("run", self.job[0], "--gas=1", "--here")[0]
+        line = self.call("run", self.run_options()[0], "--gas=1", "--here")[0]
         if "error" in line:
             raise ComputeError(line["error"]["message"])
         _script, *root = line["job"]["assets"]
@@ -132,12 +140,10 @@ class Batch:
                     due.append(run)
         if not due:
             return
-        workload = self.plan.recipe.workload
-        options = [] if workload == "module" else [f"--workload={workload}"]
         copies = [str(run.copy) for run in due]
         out = self.scratch / "out"
         try:
-            lines = self.call("run", *self.job, *options, *copies, "--out", out)
+            lines = self.call("run", *self.run_options(), *copies, "--out", out)
             why = "`run` has ended before this object"
         except ComputeError as error:
             lines = []
