@@ -104,7 +104,10 @@ export class SplitProof {
           }
           const seen = parts[slices.length].job.world.input_name;
           if (this.inputNames.size > 1 && seen.normalize() !== ownName) {
-            return `the guest has seen \`${name}\` under the name \`${seen}\``;
+            const why = `the guest has seen \`${name}\` under the name \`${seen}\``;
+            // Here, a backslash in an entry's name has become a slash.
+            const mayBeOwn = seen.includes('\\');
+            return mayBeOwn ? { verdict: 'unverifiable', why: `${why}; use \`node verify\`` } : why;
           }
           slices.push(pieces);
         }

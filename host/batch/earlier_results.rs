@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 
-use crate::inputs::{InputFile, absolute};
+use crate::inputs::{InputFile, absolute, path_ends};
 use crate::left_out::first_of;
 use compute_interface::terminal::print_error;
 
@@ -87,8 +87,8 @@ pub fn warn_of_earlier<'a>(
 fn mirrors_of(directory: &Path, out: Option<&Path>) -> Vec<PathBuf> {
     let Some(out) = out else { return vec![directory.to_owned()] };
     let directory = absolute(directory).unwrap_or_default();
-    let mirror = |depth| out.iter().chain(directory.iter().skip(depth)).collect::<PathBuf>();
-    (1..=directory.iter().count()).map(mirror).filter(|mirror| mirror.is_dir()).collect()
+    let mirrors = path_ends(&directory).map(|end| out.join(end)).chain([out.to_owned()]);
+    mirrors.filter(|mirror| mirror.is_dir()).collect()
 }
 
 pub(crate) fn has_result_extension(path: &Path) -> bool {

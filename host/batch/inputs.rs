@@ -2,7 +2,7 @@
 //! `python/compute_node/inputs.py` has the same rules.
 
 use std::fs::DirEntry;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Args;
@@ -174,6 +174,13 @@ pub fn sources_of(files: &[InputFile]) -> Vec<PathBuf> {
 /// Returns whether the last name of a path begins with a dot.
 pub fn is_hidden(path: &Path) -> bool {
     path.file_name().unwrap_or_default().as_encoded_bytes().starts_with(b".")
+}
+
+/// Returns `in/jan/a.csv`, `jan/a.csv` and `a.csv` for `/in/jan/a.csv`: the names that its result
+/// can have.
+pub fn path_ends(path: &Path) -> impl Iterator<Item = PathBuf> {
+    let names = path.components().filter(|name| matches!(name, Component::Normal(_)));
+    (0..names.clone().count()).map(move |skipped| names.clone().skip(skipped).collect())
 }
 
 /// Returns the absolute path of a directory. Links keep their names, unless the path has `..`.

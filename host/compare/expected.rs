@@ -1,10 +1,10 @@
 //! `ExpectedResults`: files that stand in for a guest, such as those of `run --out`.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use compute_batch::inputs::{InputFilter, WantedFiles};
+use compute_batch::inputs::{InputFilter, WantedFiles, path_ends};
 use compute_batch::{files, tree};
 use compute_proof::{JSON_BYTES_MAX, Job, SliceProof};
 use compute_rerun::{ChangedFile, FileChange};
@@ -65,12 +65,9 @@ impl ExpectedResults {
     /// Returns the names that the result of `input` may have, in the order of the search.
     fn names_of(&self, input: &ComparedInput) -> Vec<PathBuf> {
         let own = &input.result_name;
-        let path = input.file.source.components().filter(|it| matches!(it, Component::Normal(_)));
-        // For `in/a/x.csv`, the results may be in `in/a`, in `a`, or at the top.
-        let ends = (0..path.clone().count()).map(|skipped| path.clone().skip(skipped).collect());
         let mirrored = (own.iter().count() > 1).then(|| own.clone());
         let is_free = |name: &PathBuf| name == own || !self.result_names.contains(name);
-        mirrored.into_iter().chain(ends).filter(is_free).collect()
+        mirrored.into_iter().chain(path_ends(&input.file.source)).filter(is_free).collect()
     }
 
     /// Returns the path of the output for `input`. An empty output with a proof has no file.

@@ -17,7 +17,9 @@ use crate::report::{CheckedPart, PartStatus, VerifyReport};
 use crate::rerun::Rerunner;
 use crate::signers::Signers;
 use compute_agents::Journal;
-use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, is_hidden, sources_of};
+use compute_batch::inputs::{
+    InputFile, InputFilter, WantedFiles, is_hidden, path_ends, sources_of,
+};
 use compute_slices::verdict::Verdict;
 
 /// Most completions that one process checks, with one prefix cache.
@@ -270,11 +272,6 @@ impl ProofDirectory {
 
 fn index_of(directory: &Path) -> anyhow::Result<FileIndex> {
     Ok(FileIndex::of(sources_of(&candidates(directory, &InputFilter::default())?)))
-}
-
-/// Returns `in/jan/a.csv`, `jan/a.csv` and `a.csv`.
-pub fn path_ends(path: &Path) -> impl Iterator<Item = PathBuf> {
-    (0..path.iter().count()).map(|skipped| path.iter().skip(skipped).collect())
 }
 
 /// Returns the name of a file, with and without its extension.

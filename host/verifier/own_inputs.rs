@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 
-use crate::directory::{names_of, path_ends};
+use crate::directory::names_of;
 use crate::evidence::{Evidence, EvidenceKind};
 use crate::files::{FileIndex, absolute, blob_at, candidates, stem_of};
-use compute_batch::inputs::{InputFile, InputFilter, NoInputs, WantedFiles, sources_of};
+use compute_batch::inputs::{InputFile, InputFilter, NoInputs, WantedFiles, path_ends, sources_of};
 use compute_proof::Blob;
 
 pub struct OwnInputs {

@@ -124,6 +124,11 @@ class Batches:
             for pack, code, text in ("true.zip", 0, "agree"), ("renamed.zip", 2, "under the name `sales.csv`"):
                 ran = subprocess.run([*verifier, pack], env=node.env, capture_output=True, text=True)
                 assert ran.returncode == code and text in ran.stdout + ran.stderr, ran
+        write({name: f"{name}\n".encode() for name in ("jan\\sales.csv", "other.csv")}, "from\\windows")
+        for out, *options in ["each\\one"], ["joined", "--reduce=see.js"]:
+            node.output("run", "see.py", "from\\windows", *options, f"--out={out}")
+            node.output("proof", "pack", out, "from\\windows", "--complete", f"--out={out}.zip")
+            assert "seen as" not in node.output("verify", f"{out}.zip")
 
 
 def check_selection(site: Site, client: compute_node.Node) -> None:

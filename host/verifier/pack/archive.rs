@@ -30,8 +30,10 @@ impl UnpackedFiles {
     /// Extracts a pack, and adds the parts of its jobs to `parts`.
     pub(super) fn read_pack(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
         let pack = &mut PackReader::open(open_regular(path)?, ENTRIES_MAX)?;
-        self.files = held_files(&pack.manifest, |name| self.top.join(name), parts);
         let mut entries = std::mem::take(&mut pack.entries);
+        let places = places_with_backslashes(&entries);
+        let path_of = |name: &str| self.top.join(places.get(name).map_or(name, String::as_str));
+        self.files = held_files(&pack.manifest, path_of, parts);
         for directory in entries.extract_if(.., |entry| entry.is_directory) {
             fs::create_dir_all(self.path_of(&place_of(&directory))?)?;
         }
@@ -150,15 +152,27 @@ fn held_files(
     HeldFiles { proof: path_of(&manifest.proof), inputs, ..HeldFiles::default() }
 }
 
-/// Returns the normalised name of an entry. The files of a tree keep their spelling, by which the
-/// tree has its digest.
+/// Returns the path of an extracted entry. Its accents are normalised, except in a tree, whose
+/// digest depends on them. A backslash in a name stays, because a script has seen it.
 fn place_of(entry: &ArchivedEntry) -> String {
+    let composed = |path: &str| path.split('\\').map(normal_name).collect::<Vec<_>>().join("\\");
     match entry.spelling.split_once(".output/") {
         Some((stem, file)) if stem.starts_with("result/") => {
-            format!("{}.output/{file}", normal_name(stem))
+            format!("{}.output/{file}", composed(stem))
         }
-        _ => entry.name.clone(),
+        _ => composed(&entry.spelling),
     }
+}
+
+/// Returns the files and directories whose places differ from their names in a manifest.
+fn places_with_backslashes(entries: &[ArchivedEntry]) -> HashMap<String, String> {
+    let mut places = HashMap::new();
+    for place in entries.iter().filter(|entry| entry.spelling.contains('\\')).map(place_of) {
+        // The only directories that a manifest names are `input` and `result/NAME`.
+        let top = place.split('/').take(2).collect::<Vec<_>>().join("/");
+        places.extend([top, place].map(|path| (normal_name(&path), path)));
+    }
+    places
 }
 
 /// `subject` is the proof or the directory that the manifest names.
