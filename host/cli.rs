@@ -8,6 +8,7 @@ mod called;
 mod connect;
 mod cache;
 mod health;
+mod stores;
 mod key;
 mod reload;
 mod token;
@@ -35,6 +36,7 @@ use self::key::{KEY_EXAMPLES, KeyCommand};
 use self::price::BoardCommand;
 use self::remote::{REMOTE_EXAMPLES, RemoteCommand};
 use self::serve::{SERVE_EXAMPLES, ServeArgs};
+use self::stores::{BACKUP_EXAMPLES, BackupArgs, FSCK_EXAMPLES, FsckArgs};
 use self::token::{TOKEN_EXAMPLES, TokenCommand};
 use self::work::{WORK_EXAMPLES, WorkArgs};
 use crate::base::program;
@@ -90,6 +92,12 @@ enum NodeCommand {
     /// Check whether the running node accepts work
     #[command(after_help = HEALTH_EXAMPLES)]
     Health,
+    /// Copy the data directory, also while the node runs
+    #[command(after_help = BACKUP_EXAMPLES)]
+    Backup(Deferred<BackupArgs>),
+    /// Check all stores and the ledger for damage
+    #[command(after_help = FSCK_EXAMPLES)]
+    Fsck(Deferred<FsckArgs>),
     /// Show the disk space that compiled code takes, and free it
     #[command(after_help = CACHE_EXAMPLES)]
     Cache(Deferred<CacheArgs>),
@@ -143,6 +151,8 @@ fn prepare_data_dir(command: &NodeCommand, data_dir: &DataDir) -> anyhow::Result
         | NodeCommand::Completions { .. } => Ok(()),
         // These have a log.
         NodeCommand::Serve(_) | NodeCommand::Work(_) => check_data_dir(data_dir),
+        // This one changes nothing unless asked.
+        NodeCommand::Fsck(_) => check_data_dir(data_dir),
         _ => {
             check_data_dir(data_dir)?;
             // A command that needs the state reports a failure itself.
@@ -197,6 +207,8 @@ pub fn main() -> ExitCode {
         }
         NodeCommand::Cache(Deferred(args)) => cache::main(args, &data_dir),
         NodeCommand::Health => health::health(&data_dir),
+        NodeCommand::Backup(Deferred(args)) => stores::backup(&args, &data_dir),
+        NodeCommand::Fsck(Deferred(args)) => stores::fsck(&args, &data_dir),
         NodeCommand::Token(Deferred(command)) => token::main(command, &data_dir),
         NodeCommand::Remote(Deferred(WithJson { command, json })) => {
             remote::main(command, json, &data_dir)

@@ -4,7 +4,10 @@ mod data_dir;
 mod market;
 mod queues;
 mod tokens;
+mod required;
 mod check;
+mod fsck;
+mod backup;
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -174,7 +177,7 @@ impl LockedDataDir {
     /// Opens the node. This program starts itself to compile and run modules, so it must be `node`.
     /// `jobs` overrides the config.
     pub fn open_node(self, jobs: Option<usize>, notify: fn(OpenNotice)) -> Result<Node, NodeError> {
-        let config = self.directory.config()?;
+        let config = self.directory.complete_config()?;
         let capacity = config.capacity(jobs);
         let proofs = self.open_proofs(&config, notify)?;
         let recompile = config.modules.tiering.then_some(self.recompile_for_later());
@@ -189,7 +192,7 @@ impl LockedDataDir {
 
     /// Opens a node that works for others, who store its proofs.
     pub fn open_member(self, jobs: Option<usize>) -> Result<Node, NodeError> {
-        let config = self.directory.config()?;
+        let config = self.directory.complete_config()?;
         let capacity = config.capacity(jobs).for_several();
         let recompile = config.modules.tiering.then_some(Recompile::WhenIdle);
         self.open(config, capacity, recompile, None, 0)
@@ -283,14 +286,14 @@ impl LockedDataDir {
         notify: fn(OpenNotice),
     ) -> Result<Services, NodeError> {
         let directory = self.directory.clone();
-        let config = directory.config()?;
+        let config = directory.complete_config()?;
         let spool = directory.cache().join("spool");
         make_empty(&spool)
             .map_err(|cause| NodeError::DataDirectory { path: spool.clone(), cause })?;
         let capacity = config.capacity(None).for_several();
         let recompile = config.modules.tiering.then_some(recompile);
         let proofs = self.open_proofs(&config, notify)?;
-        proofs.open_table()?;
+        proofs.trim()?;
         let market = open_market(&directory, &config)?;
         Earnings::import(&market, proofs.earnings()?)?;
         // The results of other machines are audited one at a time.
@@ -351,17 +354,18 @@ impl LockedDataDir {
         let (directory, state) = (self.directory.clone(), self.directory.state());
         let open = move || {
             let signer = signer(&directory.keyring())?;
-            Ok(open_courier(&directory, signer, &directory.config()?)?)
+            Ok(open_courier(&directory, signer, &directory.complete_config()?)?)
         };
         let directory = self.directory.clone();
-        let open_market = Arc::new(move || Ok(open_market(&directory, &directory.config()?)?));
+        let open_market =
+            Arc::new(move || Ok(open_market(&directory, &directory.complete_config()?)?));
         let routes = ClosedCourier { state, open: Arc::new(open), open_market }.owner_routes();
         routes.layer(Extension(Arc::new(self.lock)))
     }
 
     /// Opens the market alone, and returns its routes.
     pub fn market_routes(self) -> Result<Router, NodeError> {
-        let config = self.directory.config()?;
+        let config = self.directory.complete_config()?;
         let market = open_market(&self.directory, &config)?;
         let keyring = self.keyring();
         let service = MarketService::new(market, signer(&keyring)?, keyring, self.pools(&config));
@@ -395,7 +399,7 @@ fn signer(keyring: &Keyring) -> Result<Arc<Signer>, KeyError> {
 }
 
 fn open_market(directory: &DataDir, config: &Config) -> Result<Arc<Market>, NodeError> {
-    let market = Market::open(&directory.state().join("ledger"))?;
+    let market = Market::open(&directory.ledger())?;
     market.offer(directory.market_terms(config)).map_err(NodeError::Market)?;
     Ok(market)
 }

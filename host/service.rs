@@ -141,12 +141,12 @@ async fn reopen_stores(state: AppState) {
     let mut logged: Vec<&str> = Vec::new();
     loop {
         let stores = state.clone();
-        let check = move || (stores.reopen_failed(), stores.failed_stores());
-        if let Ok((reopened, failed)) = tokio::task::spawn_blocking(check).await {
-            reopened.iter().for_each(|name| tracing::info!("reopened the store `{name}`"));
+        let check = move || (stores.failed_stores(), stores.reopen_failed());
+        if let Ok((failed, reopened)) = tokio::task::spawn_blocking(check).await {
             for (name, error) in failed.iter().filter(|(name, _)| !logged.contains(name)) {
                 tracing::error!("`{name}` accepts no writes now: {error}");
             }
+            reopened.iter().for_each(|name| tracing::info!("reopened the store `{name}`"));
             let failed: Vec<&str> = failed.iter().map(|(name, _)| *name).collect();
             for name in logged.iter().filter(|name| !failed.contains(name)) {
                 tracing::info!("`{name}` accepts writes again");

@@ -20,6 +20,7 @@ pub mod tenant;
 pub mod round_robin;
 pub mod semaphore;
 pub mod process;
+pub mod pause;
 pub mod private_file;
 pub mod node_files;
 pub mod random;

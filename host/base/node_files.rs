@@ -40,7 +40,7 @@ const ACCESS_PARTS: [&[u8]; 2] = [b"{\"servers\":\"", b"\"login\":{\"authority\"
 const DATA: [&str; 4] = ["cache", "config.toml", "price_board.bin", "price_board.journal"];
 
 /// Device and inode.
-pub(crate) type FileId = (u64, u64);
+type FileId = (u64, u64);
 
 /// Adds a data directory, or a secret elsewhere, to those that this process uses.
 pub fn protect(path: &Path) {

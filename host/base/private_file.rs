@@ -59,6 +59,22 @@ pub fn open(path: &Path, options: &mut OpenOptions) -> io::Result<File> {
     }
 }
 
+/// Opens a file for reading, and for writing unless its file system is read-only.
+pub fn open_existing(path: &Path) -> io::Result<File> {
+    match open(path, OpenOptions::new().read(true).write(true)) {
+        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => open_regular(path),
+        opened => opened,
+    }
+}
+
+/// Makes all that later reads return durable. The page cache can have what a dead process has not
+/// synced, and what the disk has refused.
+pub fn sync_and_evict(file: &File) -> io::Result<()> {
+    file.sync_data()?;
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    Ok(())
+}
+
 /// Reads all of `file`. More than `bytes_max` bytes are an error.
 pub fn read_up_to(file: impl io::Read, bytes_max: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
@@ -178,6 +194,8 @@ pub fn sync_directory_of(path: &Path) -> io::Result<()> {
 /// Syncs the names in a directory. Shared folders of some virtual machines cannot do that, and say
 /// so with `EINVAL` (`fsync(2)`). There, names are as durable as the host makes them.
 pub fn sync_directory(directory: &Path) -> io::Result<()> {
+    // Each durable change of a file passes here.
+    crate::pause::wait_for_backup();
     match File::open(directory)?.sync_all() {
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
         synced => synced,

@@ -1,28 +1,28 @@
 //! Storage: the parts from which each store is built. Nothing here knows what is stored.
-//!
-//! Only `database` names sled. sled is not maintained. On a damaged disk it can lose or corrupt
-//! records, so all access goes through that module. It catches sled's panics when it opens a
-//! database, and checks what sled returns. Each store decides what happens when it is damaged.
 
 mod reserve;
 mod group_commit;
-mod sync_file_range;
-mod database;
+mod health;
 mod record;
-mod journal;
 mod record_log;
 mod staging;
+mod required;
+mod database;
 mod retention;
 
-use std::io;
+use std::fmt::Display;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-pub use self::database::{Batch, Database, Epoch, KeyValue, unused_path};
+pub use self::database::{
+    Change, Database, DatabaseFiles, FormerLayout, KeyValue, WriteBatch, unused_path,
+};
 pub use self::group_commit::{AsyncGroupCommit, GroupCommit};
-pub use self::journal::{JournalState, StoreJournal, is_behind};
+pub use self::health::{DiskWatch, StoreHealth};
 pub use self::record::{NotARecord, decode, default_at_end, encode, encode_as};
 pub use self::record_log::{LogRecord, RecordIter, RecordLog};
+pub use self::required::RequiredFile;
 pub use self::reserve::{Reserve, is_no_space};
 pub use self::retention::{Amount, Evicted, Eviction, Retention};
 pub use self::staging::{StagedFile, WrittenFile};
@@ -86,5 +86,14 @@ impl StorageError {
 
     pub fn at(path: &Path) -> impl Fn(io::Error) -> Self + Copy + '_ {
         |cause| Self::File { path: path.to_owned(), cause }
+    }
+}
+
+/// Tells the operator of damage: in the log, or on standard error in a command, which has none.
+pub fn warn(finding: impl Display) {
+    if tracing::enabled!(tracing::Level::ERROR) {
+        tracing::warn!("{finding}");
+    } else {
+        let _ = writeln!(io::stderr(), "warning: {}", crate::text::printable(&finding.to_string()));
     }
 }

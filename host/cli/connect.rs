@@ -73,7 +73,8 @@ impl LocalNode for DataDir {
     }
 
     fn check_config(&self) -> anyhow::Result<Vec<anyhow::Error>> {
-        Ok(self.check_config(&self.config()?))
+        let damage = self.check_logs().into_iter().map(anyhow::Error::msg);
+        Ok(self.check_config(&self.config()?).into_iter().chain(damage).collect())
     }
 
     fn create(&self) -> anyhow::Result<Reserve> {

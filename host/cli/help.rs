@@ -7,12 +7,12 @@ const MAIN: [&str; 5] = ["convert", "infer", "run", "verify", "compare"];
 
 /// All other commands. A test checks that none is missing.
 const GROUPS: &str = "  \
-  list, logs, cancel, retry             Follow runs and queued tasks
+  list, logs, cancel, retry, diff       Follow runs and tasks, and compare runs
   module, model, runtime, mcp, session  Store programs, and serve them to agents
-  proof, key, diff, doctor, cache       Inspect proofs, keys, engines and cache
+  proof, key, doctor, fsck, backup      Inspect proofs, keys, engines and stores
   serve, health, token, work, cluster   Serve the web UI and API; join a cluster
   remote, account, price, courier       Buy and sell runs, and deliver files
-  help, completions, man                Show the options of each command";
+  cache, help, completions, man         Free the cache; show all options";
 
 const EXAMPLES: &str = "\
 Examples:

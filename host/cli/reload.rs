@@ -140,6 +140,7 @@ impl Reload {
     }
 
     fn replace_all(&self) -> anyhow::Result<usize> {
+        self.data_dir.check_complete()?;
         let config = self.data_dir.read_config()?;
         let AccessSettings { tokens, certificate } = AccessSettings::read(&config, &self.data_dir)?;
         let exposure =
@@ -150,6 +151,7 @@ impl Reload {
         if config.market.is_on() != self.data_dir.config()?.market.is_on() {
             anyhow::bail!("`[market]` can only be turned on or off at a start; restart the node");
         }
+        self.data_dir.record_tokens(&config)?;
         // A new token must not run before its account is known.
         self.market.offer(self.data_dir.market_terms(&config))?;
         self.authenticator.set_shop(config.market.shop.is_some());

@@ -109,6 +109,11 @@ pub(crate) fn received_path(state: &Path, bundle: &Blob) -> PathBuf {
     CourierStore::received_path_in(&directory_in(state), bundle)
 }
 
+/// Fails if a node could not read its list of peers.
+pub fn check_peers(state: &Path) -> Result<(), LineFileError> {
+    Peers::file_in(state).read().map(drop)
+}
+
 fn directory_in(state: &Path) -> PathBuf {
     state.join("courier")
 }

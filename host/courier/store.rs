@@ -4,7 +4,6 @@
 //! | name         |                                                                      |
 //! |--------------|----------------------------------------------------------------------|
 //! | `queue/`     | the database; `keys` lists its contents                              |
-//! | `journal`    | the tally, written after each flush, to detect silently lost changes |
 //! | `bundles/`   | the bundles to be forwarded, with a sidecar each                     |
 //! | `received/`  | the received bundles, with a sidecar each                            |
 //! | `partial/`   | what has arrived of bundles whose delivery was interrupted           |
@@ -31,6 +30,7 @@ mod partial;
 mod reindex;
 mod check;
 mod fsck;
+mod inspect;
 
 use std::collections::HashMap;
 use std::io;
@@ -57,11 +57,11 @@ use self::tally::{LatestTally, ScrubCursor};
 pub(crate) use self::unpublished::UnpublishedBundle;
 use crate::base::private_file;
 use crate::storage::{
-    self, Batch, Database, NotARecord, Reserve, StagedFile, StorageError, StoreJournal,
+    self, Database, FormerLayout, NotARecord, Reserve, StagedFile, StorageError, StoreHealth,
+    WriteBatch,
 };
 
-/// Version of the database.
-const VERSION: u8 = 1;
+const FORMER: FormerLayout = FormerLayout { in_pieces: &[], changes: Some(keys::TALLY) };
 
 #[derive(Debug, thiserror::Error)]
 pub enum CourierStoreError {
@@ -118,7 +118,6 @@ impl From<CourierStoreError> for StorageError {
 pub struct CourierStore {
     directory: PathBuf,
     database: Database,
-    journal: StoreJournal<CourierTally>,
     /// Locked by each caller that makes a change.
     latest: Mutex<LatestTally>,
     /// Locked by a caller that scans all records.
@@ -144,33 +143,15 @@ impl CourierStore {
     fn open_with(directory: &Path, queue: &Path) -> Result<Self, CourierStoreError> {
         let io = |cause| StorageError::Io { path: directory.to_owned(), cause };
         private_file::make_directory(directory).map_err(io)?;
-        let damaged = |error| match error {
-            CourierStoreError::Storage(StorageError::Failed { path, message }) => {
-                CourierStoreError::Damaged { path, message }
-            }
-            other => other,
-        };
-        let database = Database::open(queue, VERSION).map_err(|error| damaged(error.into()))?;
-        let (journal, latest) = StoreJournal::open(&directory.join("journal"))?;
-        let tally: CourierTally =
-            read(&database, keys::TALLY).map_err(damaged)?.unwrap_or_default();
-        if storage::is_behind(&tally, latest.as_ref()) {
-            return Err(lost_changes(directory));
-        }
-        if latest.is_none() {
-            // A store writes its tally to the journal before anything else.
-            if tally.changes == 0 && has_content(directory).map_err(io)? {
-                let message = "it is missing, but its bundles or its archive exist".to_owned();
-                return Err(CourierStoreError::Damaged { path: directory.join("queue"), message });
-            }
-            journal.write(&tally)?;
-        }
+        let database = Database::open(queue, FORMER).map_err(|error| match error {
+            StorageError::Failed { path, message } => CourierStoreError::Damaged { path, message },
+            other => other.into(),
+        })?;
+        let tally = read_tally(&database, directory)?;
         let archive = Archive::open(directory.join("archive"), tally.archive_end)?;
-        database.set_flushed(tally.changes);
         let store = Self {
             directory: directory.to_owned(),
             database,
-            journal,
             latest: Mutex::new(LatestTally { tally, scrub: None }),
             checking: Mutex::default(),
             bundles: BundleFiles::new(directory.join("bundles")),
@@ -179,6 +160,13 @@ impl CourierStore {
             archive: Mutex::new(archive),
             bundle_gc: RwLock::new(()),
         };
+        if tally.changes == 0 {
+            // The tally precedes all bundles, so that their presence reveals a lost database.
+            store.change(|change| {
+                change.put(keys::TALLY.to_vec(), &tally);
+                Ok(())
+            })?;
+        }
         store.bundles.remove_staged_leftovers()?;
         store.received.remove_staged_leftovers()?;
         Ok(store)
@@ -201,6 +189,10 @@ impl CourierStore {
         self.database.check()
     }
 
+    pub fn health(&self) -> StoreHealth {
+        self.database.health()
+    }
+
     /// Reopens a store that has failed. Returns whether the store had failed. Afterwards it
     /// reflects what is on disk.
     pub fn reopen(&self) -> Result<bool, CourierStoreError> {
@@ -211,11 +203,7 @@ impl CourierStore {
         let (mut archive, mut latest) = (self.archive.lock(), self.latest.lock());
         self.database.reopen()?;
         let read = || {
-            let tally: CourierTally = read(&self.database, keys::TALLY)?.unwrap_or_default();
-            // The database must have at least the changes that this process knows to be on disk.
-            if tally.changes < self.database.flushed() {
-                return Err(lost_changes(&self.directory));
-            }
+            let tally = read_tally(&self.database, &self.directory)?;
             Ok((tally, Archive::open(self.directory.join("archive"), tally.archive_end)?))
         };
         let (tally, opened) =
@@ -224,7 +212,6 @@ impl CourierStore {
         // A scan in progress starts again from the first record.
         let scrub = latest.scrub.take().map(|_| ScrubCursor::default());
         *latest = LatestTally { tally, scrub };
-        self.database.set_flushed(tally.changes);
         Ok(true)
     }
 
@@ -248,13 +235,14 @@ impl CourierStore {
         &self,
         edit: impl FnOnce(&mut CourierChange<'_>) -> Result<T, CourierStoreError>,
     ) -> Result<T, CourierStoreError> {
-        let (result, sequence, epoch) = {
+        let (result, unflushed) = {
             let mut latest = self.latest.lock();
-            let epoch = self.database.epoch();
+            // A failed database can show a part of a batch, which `edit` would take for durable.
+            self.database.check()?;
             let (tally, scrub) = (latest.tally, latest.scrub.clone());
             let mut change = CourierChange {
                 database: &self.database,
-                batch: Batch::default(),
+                batch: WriteBatch::default(),
                 tally,
                 scrub,
                 current: HashMap::new(),
@@ -263,21 +251,16 @@ impl CourierStore {
             let result = edit(&mut change)?;
             let CourierChange { mut batch, tally: mut changed, scrub, is_empty, .. } = change;
             if is_empty && changed == tally {
-                (result, tally.changes.saturating_sub(1), epoch)
+                (result, self.database.latest_change())
             } else {
-                let sequence = changed.changes;
                 changed.changes += 1;
                 batch.insert(keys::TALLY, storage::encode(&changed));
-                self.database.apply(batch)?;
+                let unflushed = self.database.apply(batch)?;
                 *latest = LatestTally { tally: changed, scrub };
-                (result, sequence, epoch)
+                (result, unflushed)
             }
         };
-        let applied = || {
-            let tally = self.tally();
-            (tally.changes, tally)
-        };
-        self.database.flush(sequence, epoch, applied, |tally| self.journal.write(&tally))?;
+        self.database.flush(unflushed)?;
         Ok(result)
     }
 
@@ -290,25 +273,30 @@ fn received_in(directory: &Path) -> BundleFiles {
     BundleFiles::new(directory.join("received"))
 }
 
-fn lost_changes(directory: &Path) -> CourierStoreError {
-    let message = "it has lost changes that were on disk".to_owned();
-    CourierStoreError::Damaged { path: directory.join("queue"), message }
+/// Refuses a database that has lost a batch, which may have been a credit.
+fn read_tally(database: &Database, directory: &Path) -> Result<CourierTally, CourierStoreError> {
+    if let Some(loss) = database.loss()? {
+        return Err(check::damaged(directory, loss));
+    }
+    match read(database, keys::TALLY)? {
+        None if has_content(directory)? => {
+            let message = "it is missing, but its bundles or its archive exist".to_owned();
+            Err(check::damaged(directory, message))
+        }
+        tally => Ok(tally.unwrap_or_default()),
+    }
 }
 
 /// Returns whether the store's directory contains bundles or acknowledgements.
-fn has_content(directory: &Path) -> io::Result<bool> {
-    for name in ["bundles", "received", "archive"] {
-        let entries = match std::fs::read_dir(directory.join(name)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            entries => entries?,
-        };
-        for entry in entries {
-            if entry?.file_name() != "staged" {
+fn has_content(directory: &Path) -> Result<bool, CourierStoreError> {
+    for files in ["bundles", "received"].map(|name| directory.join(name)) {
+        for entry in storage::entries(&files)? {
+            if entry.map_err(CourierStoreError::at(&files))?.file_name() != "staged" {
                 return Ok(true);
             }
         }
     }
-    Ok(false)
+    Archive::has_entries(&directory.join("archive"))
 }
 
 fn read<T: DeserializeOwned>(
@@ -331,7 +319,7 @@ fn decode<T: DeserializeOwned>(database: &Database, value: &[u8]) -> Result<T, C
 /// A change that is being made. Its reads do not see its own writes.
 struct CourierChange<'a> {
     database: &'a Database,
-    batch: Batch,
+    batch: WriteBatch,
     tally: CourierTally,
     scrub: Option<ScrubCursor>,
     /// The exception: what [`CourierChange::put_current`] has written.

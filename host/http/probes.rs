@@ -17,10 +17,22 @@ use crate::metrics::{self, ScrapeSources};
 /// Checks that the node is alive.
 #[utoipa::path(
     get, path = "/healthz", operation_id = "isAlive", security(()),
-    responses((status = 200, description = "The node is alive.", body = HealthBody)),
+    responses(
+        (status = 200, description = "The node is alive.", body = HealthBody),
+        (status = 503, description = "Some of its stores are stuck, or have failed although the \
+            disk has space (`not_ready`); `stores` names these."),
+    ),
 )]
-pub async fn alive() -> Json<HealthBody> {
-    Json(HealthBody { status: "alive" })
+pub async fn alive(State(state): State<AppState>) -> Result<Json<HealthBody>, HttpProblem> {
+    let stores = state.store_health().into_iter();
+    let failed = stores.filter_map(|(name, health)| Some((name, health.problem?)));
+    // A restart frees no space.
+    let failed: Vec<_> = failed.filter(|(_, problem)| !problem.is_no_space()).collect();
+    if failed.is_empty() {
+        Ok(Json(HealthBody { status: "alive" }))
+    } else {
+        Err(not_ready(&failed))
+    }
 }
 
 /// Checks that the node accepts work.
@@ -66,8 +78,7 @@ pub async fn scrape(
     let text = pools.on_disk(&caller.tenant, move || {
         let AppState { slices, courier, metrics, cluster, reserve, .. } = &state;
         let (prices, cluster) = (&*state.prices.board, cluster.as_deref());
-        let stores = state.check_stores().map(|(name, result)| (name, result.is_ok()));
-        let stores = &stores[..];
+        let stores = &state.check_stores();
         let videos = &state.videos.queue;
         let splits = &state.splits.queue;
         metrics.text(&ScrapeSources {

@@ -2,24 +2,29 @@
 
 use super::AppState;
 use crate::interface::problem::{HOST_RETRY, HttpProblem};
-use crate::storage::StorageError;
+use crate::storage::{StorageError, StoreHealth};
 
 impl AppState {
-    /// Checks each store, and returns the results with the names of the stores.
-    pub fn check_stores(&self) -> [(&'static str, Result<(), StorageError>); 4] {
-        let proofs = self.slices.runner.store().map_or(Ok(()), |store| store.check());
+    /// Returns the health of each store by its name, and never waits for the disk.
+    pub fn store_health(&self) -> [(&'static str, StoreHealth); 4] {
         [
-            ("proofs", proofs),
-            ("queue", self.slices.queue.store().check()),
-            ("courier", self.courier.store().check_open()),
-            ("disk", self.reserve.check(0)),
+            ("proofs", self.slices.runner.store().map(|store| store.health()).unwrap_or_default()),
+            ("queue", self.slices.queue.store().health()),
+            ("courier", self.courier.store().health()),
+            ("ledger", self.market.market.health()),
         ]
+    }
+
+    /// Does the same, with the free space as the store `disk`.
+    pub fn check_stores(&self) -> Vec<(&'static str, StoreHealth)> {
+        let disk = StoreHealth { problem: self.reserve.check(0).err(), rebuilds: 0 };
+        self.store_health().into_iter().chain([("disk", disk)]).collect()
     }
 
     /// Returns the stores that cannot be written now, each with the cause.
     pub fn failed_stores(&self) -> Vec<(&'static str, StorageError)> {
         let all = self.check_stores().into_iter();
-        all.filter_map(|(name, result)| Some((name, result.err()?))).collect()
+        all.filter_map(|(name, health)| Some((name, health.problem?))).collect()
     }
 
     /// Reopens stores that have failed, and returns the names of those that work again.
@@ -30,12 +35,13 @@ impl AppState {
             ("proofs", proofs.is_some_and(|reopened| reopened.unwrap_or(false))),
             ("queue", self.slices.queue.store().reopen().unwrap_or(false)),
             ("courier", self.courier.store().reopen().unwrap_or(false)),
+            ("ledger", self.market.market.reopen().unwrap_or(false)),
         ];
         all.into_iter().filter_map(|(name, is_reopened)| is_reopened.then_some(name)).collect()
     }
 }
 
-/// Returns the response of `/readyz` while some stores cannot be written.
+/// Returns the response of a probe while some stores cannot be written.
 pub fn not_ready(failed: &[(&'static str, StorageError)]) -> HttpProblem {
     let names: Vec<&'static str> = failed.iter().map(|(name, _)| *name).collect();
     let detail = format!(

@@ -7,9 +7,10 @@ mod tail;
 mod index;
 mod books;
 mod checkpoint;
+mod recovery;
 
 use std::fs::{File, OpenOptions};
-use std::ops::{Deref, DerefMut, Range};
+use std::ops::{Deref, DerefMut};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,10 +18,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
-use compute_base::private_file;
 use compute_base::storage::{
-    AsyncGroupCommit, GroupCommit, LogRecord, RecordIter, RecordLog, StorageError,
+    AsyncGroupCommit, DiskWatch, GroupCommit, RecordLog, RequiredFile, StorageError, StoreHealth,
 };
+use compute_base::{pause, private_file};
 use parking_lot::{Mutex, MutexGuard};
 
 pub use self::books::{Books, ManualEntry};
@@ -45,14 +46,17 @@ pub struct Ledger {
     state: Mutex<LedgerState>,
     flushes: GroupCommit<()>,
     async_flushes: AsyncGroupCommit,
-    /// After a failed flush, nobody knows which records are on disk until the file is read again.
+    /// Set by a failed sync or read, until [`Ledger::reopen`].
     has_failed: Arc<AtomicBool>,
+    watch: DiskWatch,
 }
 
 struct LedgerState {
     books: Books,
     end: u64,
     checkpoints: Checkpoints,
+    /// The last bytes before `end`, which a failed sync may lose. Each caller waits for its own.
+    unsynced: Vec<u8>,
 }
 
 impl LedgerState {
@@ -79,59 +83,25 @@ impl Ledger {
         let options = options.read(true).write(true).create(true).truncate(false);
         let file = private_file::open(path, options).map_err(at)?;
         private_file::sync_directory_of(path).map_err(at)?;
+        private_file::sync_and_evict(&file).map_err(at)?;
         let checkpoints = Checkpoints::of(path, checkpoint_every);
-        let (books, end) = checkpoints.load(&file).map_err(at)?;
+        let state =
+            LedgerState { books: Books::default(), end: 0, checkpoints, unsynced: Vec::new() };
         let ledger = Self {
             path: path.to_owned(),
             file,
-            framing: RecordLog::new(DOMAIN, &[], RECORD_BYTES_MAX),
+            framing: framing(),
             flushes: GroupCommit::default(),
             async_flushes: AsyncGroupCommit::default(),
-            has_failed: books.index.has_failed.clone(),
-            state: Mutex::new(LedgerState { books, end, checkpoints }),
+            has_failed: Arc::default(),
+            watch: DiskWatch::default(),
+            state: Mutex::new(state),
         };
-        ledger.replay()?;
-        ledger.check()?;
+        ledger.load(&mut ledger.state.lock())?;
+        if !ledger.lock().accounts.is_empty() {
+            ledger.flush()?;
+        }
         Ok(ledger)
-    }
-
-    fn replay(&self) -> Result<(), StorageError> {
-        let at = StorageError::at(&self.path);
-        let mut state = self.state.lock();
-        let len = self.file.metadata().map_err(at)?.len();
-        let file = self.file.try_clone().map_err(at)?;
-        for record in RecordIter::new(self.framing.clone(), file, state.end, len) {
-            match record.map_err(at)? {
-                LogRecord::Whole { payload, .. } => {
-                    let newer = |_| StorageError::Version { path: self.path.clone() };
-                    let record = serde_json::from_slice(&payload).map_err(newer)?;
-                    state.apply(record, payload.len(), &self.file);
-                }
-                LogRecord::Damaged { offset, .. } => return self.move_torn_tail(offset..len),
-            }
-        }
-        Ok(())
-    }
-
-    fn move_torn_tail(&self, tail: Range<u64>) -> Result<(), StorageError> {
-        let at = StorageError::at(&self.path);
-        if tail.end - tail.start > self.framing.bytes_max() as u64 {
-            return Err(self.damaged(tail.start));
-        }
-        let mut bytes = vec![0; (tail.end - tail.start) as usize];
-        self.file.read_exact_at(&mut bytes, tail.start).map_err(at)?;
-        if !tail::is_torn(&self.framing, tail.start, &bytes) {
-            return Err(self.damaged(tail.start));
-        }
-        let kept = self.path.with_extension(format!("torn-{}", tail.start));
-        private_file::replace(&kept, &bytes).map_err(at)?;
-        tracing::warn!("moved the incomplete end of the ledger to `{}`", kept.display());
-        self.file.set_len(tail.start).map_err(at)
-    }
-
-    fn damaged(&self, offset: u64) -> StorageError {
-        let message = format!("the record at byte {offset} is damaged; restore it from a backup");
-        StorageError::Failed { path: self.path.clone(), message }
     }
 
     pub fn lock(&self) -> LedgerGuard<'_> {
@@ -141,12 +111,34 @@ impl Ledger {
     /// Makes all records durable that were appended before this call.
     pub fn flush(&self) -> Result<(), StorageError> {
         self.flushes.join(|| {
-            if let Err(error) = self.file.sync_data() {
+            if let Err(error) = self.sync() {
                 tracing::error!("cannot flush `{}`: {error}", self.path.display());
                 self.has_failed.store(true, Ordering::SeqCst);
             }
         });
         self.check()
+    }
+
+    fn sync(&self) -> std::io::Result<()> {
+        pause::wait_for_backup();
+        let (end, has_entries) = {
+            let state = self.state.lock();
+            (state.end, !state.books.accounts.is_empty())
+        };
+        self.watch.during(|| self.file.sync_data())?;
+        // Linux reports a lost write only once, so a later sync proves nothing.
+        if self.has_failed.load(Ordering::SeqCst) {
+            return Ok(());
+        }
+        {
+            let state = &mut *self.state.lock();
+            let synced = state.unsynced.len().saturating_sub((state.end - end) as usize);
+            state.unsynced.drain(..synced);
+        }
+        if has_entries {
+            RequiredFile::Ledger.confirm(state_of(&self.path), end)?;
+        }
+        Ok(())
     }
 
     /// Does the same as [`Ledger::flush`], but all waiting tasks together occupy one thread.
@@ -167,8 +159,13 @@ impl Ledger {
         if !self.has_failed.load(Ordering::SeqCst) {
             return Ok(());
         }
-        let message = "a write did not reach the disk, or a read has failed; check the disk, and restart the node";
+        let message = "a write did not reach the disk, or a read has failed; check the disk";
         Err(StorageError::Failed { path: self.path.clone(), message: message.to_owned() })
+    }
+
+    pub fn health(&self) -> StoreHealth {
+        let problem = self.watch.check(&self.path).and_then(|()| self.check()).err();
+        StoreHealth { problem, rebuilds: 0 }
     }
 
     /// Reads the entry of an account that follows its first `earlier`.
@@ -181,7 +178,7 @@ impl Ledger {
             LedgerRecord::Entry(entry) | LedgerRecord::Reward { entry: Some(entry), .. } => {
                 Ok(entry)
             }
-            _ => Err(self.damaged(offset)),
+            _ => Err(damaged(&self.path, offset)),
         }
     }
 
@@ -192,7 +189,7 @@ impl Ledger {
         let end = offset + RecordLog::bytes(u32::from_le_bytes(length) as usize) as u64;
         let payload = self.framing.read_at(&self.file, offset, end).map_err(at)?;
         let record = payload.and_then(|payload| serde_json::from_slice(&payload).ok());
-        record.ok_or_else(|| self.damaged(offset))
+        record.ok_or_else(|| damaged(&self.path, offset))
     }
 
     /// Reads a record on which new ones depend. If that fails, the ledger accepts none.
@@ -205,10 +202,23 @@ impl Ledger {
     }
 }
 
+fn state_of(ledger: &Path) -> &Path {
+    ledger.parent().unwrap_or(ledger)
+}
+
+fn framing() -> RecordLog {
+    RecordLog::new(DOMAIN, &[], RECORD_BYTES_MAX)
+}
+
+fn damaged(path: &Path, offset: u64) -> StorageError {
+    let message = format!("the record at byte {offset} is damaged; restore it from a backup");
+    StorageError::Failed { path: path.to_owned(), message }
+}
+
 impl LedgerGuard<'_> {
     /// Appends a record and applies it. Acknowledge it only after [`Ledger::flush`].
     pub fn append(&mut self, record: LedgerRecord) -> Result<(), StorageError> {
-        let Ledger { path, file, framing, has_failed, .. } = self.ledger;
+        let Ledger { path, file, framing, has_failed, watch, .. } = self.ledger;
         self.ledger.check()?;
         let (start, payload, mut bytes) = (self.state.end, json(&record), Vec::new());
         if payload.len() > RECORD_BYTES_MAX {
@@ -216,10 +226,11 @@ impl LedgerGuard<'_> {
             return Err(StorageError::Failed { path: path.clone(), message });
         }
         framing.write(start, &payload, &mut bytes);
-        if let Err(error) = file.write_all_at(&bytes, start) {
+        if let Err(error) = watch.during(|| file.write_all_at(&bytes, start)) {
             has_failed.fetch_or(file.set_len(start).is_err(), Ordering::SeqCst);
             return Err(StorageError::at(path)(error));
         }
+        self.state.unsynced.extend(bytes);
         self.state.apply(record, payload.len(), file);
         Ok(())
     }

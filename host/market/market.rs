@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::ensure;
-use compute_base::storage::StorageError;
+use compute_base::storage::{StorageError, StoreHealth};
 use compute_base::tenant::Tenant;
 use parking_lot::{Mutex, RwLock};
 
@@ -58,6 +58,20 @@ impl Market {
             shop: RwLock::default(),
             is_stopping: AtomicBool::new(false),
         })
+    }
+
+    /// Fails if the ledger at `path` is damaged.
+    pub fn inspect(path: &Path) -> Result<(), StorageError> {
+        Ledger::inspect(path)
+    }
+
+    pub fn health(&self) -> StoreHealth {
+        self.ledger.health()
+    }
+
+    /// Reopens a ledger that has failed, and returns whether it had.
+    pub fn reopen(&self) -> Result<bool, StorageError> {
+        self.ledger.reopen()
     }
 
     /// Sets the terms of new orders. A price list that differs from the last gets the next number.

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use compute_base::digest::Digest;
+use compute_base::storage::StorageError;
 use compute_base::tenant::Tenant;
 use parking_lot::Mutex;
 use tokio::sync::{OnceCell, OwnedMutexGuard};
@@ -86,20 +87,28 @@ impl Market {
 
     /// Returns the order of a task or a video, on the terms of its acceptance. Work that was
     /// accepted for free gets the current terms.
-    pub fn resume(self: &Arc<Self>, tenant: &Tenant, id: String) -> Option<Arc<Order>> {
+    pub fn resume(
+        self: &Arc<Self>,
+        tenant: &Tenant,
+        id: String,
+    ) -> Result<Option<Arc<Order>>, StorageError> {
         let books = self.ledger.lock();
         let accepted = books.accepted(&id);
         let list = accepted.as_ref().and_then(|order| books.price_list(order.price_list).cloned());
         let spent = books.charges_of(&id).amount;
+        // After a failed read, missing terms do not mean that there are none.
+        let read = self.ledger.check();
         drop(books);
         let order = match accepted.zip(list) {
             Some((AcceptedOrder { account, cost_max, .. }, list)) => {
-                Order { cost_max, ..self.order(tenant, account, Arc::new(list)) }
+                Some(Order { cost_max, ..self.order(tenant, account, Arc::new(list)) })
             }
-            None => self.new_order(tenant)?,
+            None => self.new_order(tenant),
         };
+        let Some(order) = order else { return Ok(None) };
+        read?;
         order.totals.lock().spent = spent;
-        Some(Arc::new(Order { id: Some(id), ..order }))
+        Ok(Some(Arc::new(Order { id: Some(id), ..order })))
     }
 
     /// Returns why a task or a video cannot go on, if it waits for a deposit.

@@ -8,6 +8,7 @@ use std::fs;
 
 use compute_base::digest::Digest;
 use compute_base::key::NodeKey;
+use compute_base::storage::RequiredFile;
 use compute_base::tenant::Tenant;
 use compute_primitives::execution::Execution;
 use compute_primitives::limits::{Limits, Usage};
@@ -157,17 +158,16 @@ fn a_crash_at_any_byte_keeps_each_complete_record() {
     let whole = fs::read(&path).unwrap();
     for len in 0..=whole.len() {
         fs::write(&path, &whole[..len]).unwrap();
+        RequiredFile::Ledger.forget(shop.directory.path()).unwrap();
         let balance = Market::open(&path).unwrap().ledger.lock().balance(&account()).nanos();
         let complete = states.iter().rfind(|(end, _)| *end <= len).unwrap();
         assert_eq!((fs::read(&path).unwrap().len(), balance), *complete, "at {len}");
     }
-    // Only a longer length in the last record looks like a crash.
-    let last_length = states[4].0..states[4].0 + 2;
-    for at in (0..whole.len()).filter(|at| !last_length.contains(at)) {
+    for at in 0..whole.len() {
         let mut damaged = whole.clone();
         damaged[at] ^= 1;
         fs::write(&path, &damaged).unwrap();
-        assert!(Market::open(&path).is_err(), "at {at}");
+        assert!(Market::inspect(&path).is_err() && Market::open(&path).is_err(), "at {at}");
         assert_eq!(fs::read(&path).unwrap(), damaged);
     }
 }
@@ -181,7 +181,7 @@ fn a_task_keeps_its_prices_and_pays_once() {
     for _attempt in 0..2 {
         shop = Shop::open(shop.directory);
         shop.market.offer(terms(&PRICES.replace("\"1\"", "\"2\""))).unwrap();
-        let order = shop.market.resume(&tenant(), "task".to_owned()).unwrap();
+        let order = shop.market.resume(&tenant(), "task".to_owned()).unwrap().unwrap();
         let bill = Bill::open(order, claim(0).job(), true).unwrap();
         bill.cover(&claim(5)).unwrap();
         bill.settle().unwrap();

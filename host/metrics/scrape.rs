@@ -12,7 +12,7 @@ use crate::modules::StoredError;
 use crate::prices::SharedBoard;
 use crate::slices::service::SliceService;
 use crate::split::{self, SplitQueue};
-use crate::storage::Reserve;
+use crate::storage::{Reserve, StoreHealth};
 
 /// The parts of a node whose figures are exported.
 #[derive(Clone, Copy)]
@@ -23,8 +23,7 @@ pub struct ScrapeSources<'a> {
     pub prices: &'a SharedBoard,
     pub courier: &'a Courier,
     pub cluster: Option<&'a Coordinator>,
-    /// Each store, and whether it accepts writes.
-    pub stores: &'a [(&'static str, bool)],
+    pub stores: &'a [(&'static str, StoreHealth)],
     pub reserve: &'a Reserve,
 }
 
@@ -60,11 +59,13 @@ impl ScrapeSources<'_> {
     }
 
     fn read_disks(&self, registry: &Registry) {
-        let ready = table::STORE_READY.gauge();
-        for (store, is_ready) in self.stores {
-            ready.with_label_values(&[store]).set(f64::from(u8::from(*is_ready)));
+        let (ready, rebuilds) = (table::STORE_READY.gauge(), table::STORE_REBUILDS.counter());
+        for (store, health) in self.stores {
+            ready.with_label_values(&[store]).set(f64::from(u8::from(health.problem.is_none())));
+            rebuilds.with_label_values(&[store]).inc_by(health.rebuilds);
         }
         register(registry, ready);
+        register(registry, rebuilds);
         let (free, reserved) = (table::DISK_FREE.gauge(), table::DISK_RESERVED.gauge());
         for disk in self.reserve.spaces() {
             // Only the last part: paths of this machine are for its owner.

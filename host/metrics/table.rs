@@ -5,6 +5,8 @@ compute_interface::metrics! {
         "log lines dropped because their reader did not read them in time";
     STORE_READY: Gauge "node_store_ready" ["store"],
         "1 if the store accepts writes, or else 0; the stores are those of `/readyz`";
+    STORE_REBUILDS: Counter "node_store_rebuilds_total" ["store"],
+        "rebuilds of a database's index or log, after a crash or a fault of the disk";
     DISK_FREE: Gauge "node_disk_free_bytes" ["directory"],
         "free space of each disk that has data of the node, by a directory on it";
     DISK_RESERVED: Gauge "node_disk_reserved_bytes" ["directory"],

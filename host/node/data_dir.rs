@@ -19,6 +19,8 @@
 //! | `state/expelled/`               | evidence against members (`cluster::expelled`)  |
 //! | `state/remotes/`                | other nodes, with tokens (`interface::remote`)  |
 //! | `state/revoked/`                | hashes of revoked tokens (`node::tokens`)       |
+//! | `state/required/`               | what must not be missing (`node::required`)     |
+//! | `state/backup.lock`             | locked while a backup pauses the node (`pause`) |
 //! | `state/made`                    | files written for the owner (`made_files`)      |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
@@ -38,16 +40,16 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use super::{NodeError, OpenNotice};
-use crate::base::node_files;
 use crate::base::private_file::{self, CreatedFile};
 use crate::base::random::random_bytes;
+use crate::base::{node_files, pause};
 use crate::config::{COMMENTED, Config};
 use crate::digest::MacKey;
 use crate::interface::client::SOCKET;
 use crate::key::Keyring;
 use crate::models::Models;
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
-use crate::storage::if_exists;
+use crate::storage::{RequiredFile, if_exists};
 use crate::verify::CodeCaches;
 use compute_batch::MadeFiles;
 
@@ -60,7 +62,7 @@ const LOCK: &str = "lock";
 /// Names of which each state directory of a node has one, also a restored or prepared one.
 const MADE_BY_NODES: [&str; 5] = [LOCK, CACHE_KEY, "node.key", "keys", "courier"];
 
-/// Depth of nested directories in the state directory: `accepted/queue/blobs`.
+/// Depth of nested directories in the state directory: `accepted/queue/index`.
 const STATE_DEPTH: usize = 3;
 
 /// Directories of stores that may hold millions of files. Each file is checked when it is opened.
@@ -93,7 +95,7 @@ impl DataDir {
         &self.path
     }
 
-    /// Returns the directory that is worth a backup.
+    /// Returns the directory of the keys and the stores.
     pub fn state(&self) -> PathBuf {
         self.path.join("state")
     }
@@ -134,6 +136,10 @@ impl DataDir {
 
     pub fn config_file(&self) -> PathBuf {
         self.path.join("config.toml")
+    }
+
+    pub(super) fn ledger(&self) -> PathBuf {
+        self.state().join("ledger")
     }
 
     /// Returns the node's keys, which may not exist yet.
@@ -239,10 +245,15 @@ impl DataDir {
 
     /// Checks the permissions of all files before any of them is opened.
     fn locked(&self, prepared: PreparedDir) -> Result<LockedDataDir, NodeError> {
-        private_file::check_below(&self.state(), STATE_DEPTH, SOCKET, &CHECKED_WHEN_OPENED)
+        self.check_entries()
+            .and_then(|()| pause::yield_to_backups(&self.state()))
             .map_err(|cause| self.failed(cause))?;
         let PreparedDir { cache_key, lock, .. } = prepared;
         Ok(LockedDataDir { directory: self.clone(), cache_key, lock })
+    }
+
+    pub(super) fn check_entries(&self) -> io::Result<()> {
+        private_file::check_below(&self.state(), STATE_DEPTH, SOCKET, &CHECKED_WHEN_OPENED)
     }
 
     fn failed(&self, cause: io::Error) -> NodeError {
@@ -276,7 +287,11 @@ impl DataDir {
         DirBuilder::new().recursive(true).mode(0o700).create(self.cache())?;
         private_file::check_below(&state, 0, SOCKET, &[])?;
         let config = self.config_file();
-        let created = private_file::create_shared(&config, COMMENTED.as_bytes());
+        let created = match RequiredFile::Config.check(&state, &config) {
+            Ok(()) => private_file::create_shared(&config, COMMENTED.as_bytes()),
+            // The defaults would let everybody in.
+            Err(_) => Ok(CreatedFile::Nothing),
+        };
         let config_was_empty = match created {
             Ok(created) => created == CreatedFile::OfEmpty,
             // An existing config that cannot be replaced stays: if it is empty, it means the

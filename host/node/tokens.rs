@@ -19,6 +19,7 @@ impl DataDir {
     /// Adds a token to the config, in place of an expired one of its name.
     pub(crate) fn add_token(&self, name: &str, entry: &TokenEntry) -> anyhow::Result<()> {
         self.create()?;
+        self.check_complete()?;
         let mut file = ConfigFile::lock(&self.config_file())?;
         let mut config = file.config()?;
         self.expire_revoked(&mut config)?;
@@ -30,8 +31,9 @@ impl DataDir {
             file.remove_token(name)?;
         }
         file.add_token(name, entry)?;
-        file.config()?;
-        file.save()
+        let config = file.config()?;
+        file.save()?;
+        Ok(self.record_tokens(&config)?)
     }
 
     /// Adds a token that pays from the account of its name, and returns its secret.

@@ -20,7 +20,7 @@ use super::window::OfferWindow;
 use super::{ModuleStanding, PriceBoard, Settings};
 use crate::base::private_file;
 use crate::digest::Digest;
-use crate::storage::unused_path;
+use crate::storage::{if_exists, unused_path};
 
 const MAGIC: [u8; 8] = *b"\x89PRICES\n";
 const VERSION: u16 = 2;
@@ -125,16 +125,28 @@ pub fn load(path: &Path, settings: &Settings, now_ms: u64) -> (PriceBoard, LoadR
 }
 
 /// Adds the offers in the journal of the board at `path`.
-pub fn replay(board: &mut PriceBoard, path: &Path) {
-    let journal = private_file::read_shared(&path.with_extension("journal"), FILE_BYTES_MAX);
-    let journal = journal.unwrap_or_default();
-    let mut rest = &*journal;
-    while let Some((revision, offer, standing)) = next_entry(&mut rest) {
+pub fn replay(board: &mut PriceBoard, path: &Path) -> Result<(), String> {
+    let path = path.with_extension("journal");
+    let loss = |why: &str| format!("offers in `{}` may be lost: {why}", path.display());
+    let journal = if_exists(read_or_retry(&path)).map_err(|error| loss(&error.to_string()))?;
+    let mut rest = journal.as_deref().unwrap_or_default();
+    while !rest.is_empty() {
+        let (revision, offer, standing) =
+            next_entry(&mut rest).ok_or_else(|| loss("it is damaged or incomplete"))?;
         // The process may have been killed between saving the board and emptying the journal.
         if revision > board.revision {
             board.record_of(&offer, standing);
             board.revision = revision;
         }
+    }
+    Ok(())
+}
+
+/// Returns the damage of the board at `path` or of its journal, and changes nothing.
+pub fn inspect(path: &Path, settings: &Settings) -> Option<String> {
+    match read(path).and_then(|bytes| decode(&bytes, settings, 0)) {
+        Err(why) if path.exists() => Some(format!("the price board `{}` {why}", path.display())),
+        _ => replay(&mut PriceBoard::new(settings), path).err(),
     }
 }
 
@@ -142,7 +154,8 @@ pub fn replay(board: &mut PriceBoard, path: &Path) {
 /// valid one. Changes no file.
 pub fn saved_board(path: &Path, settings: &Settings, now_ms: u64) -> Option<PriceBoard> {
     let mut board = read(path).and_then(|bytes| decode(&bytes, settings, now_ms)).ok()?;
-    replay(&mut board, path);
+    // A running node may be writing the last entry.
+    let _ = replay(&mut board, path);
     Some(board)
 }
 
@@ -156,7 +169,13 @@ fn read(path: &Path) -> Result<Vec<u8>, NotABoard> {
         let why = format!("it has {bytes} bytes; a board has at most {FILE_BYTES_MAX}");
         return Err(NotABoard::Damaged(why));
     }
-    Ok(private_file::read_shared(path, FILE_BYTES_MAX)?)
+    Ok(read_or_retry(path)?)
+}
+
+/// A file that cannot be read is given up, so one failed read must not decide that.
+fn read_or_retry(path: &Path) -> io::Result<Vec<u8>> {
+    let read = || private_file::read_shared(path, FILE_BYTES_MAX);
+    read().or_else(|_| read())
 }
 
 fn options() -> impl bincode::Options {

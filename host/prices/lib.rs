@@ -27,7 +27,7 @@ use compute_base::{self as base, digest, storage};
 use serde::{Deserialize, Serialize};
 
 use self::bands::{Band, Bands, PROVIDERS_MIN, Suggestion};
-pub use self::file::{LoadResult, saved_board};
+pub use self::file::{LoadResult, inspect, saved_board};
 pub use self::metrics::TABLE as METRICS;
 pub use self::offer::{Lane, Offer, Price, ProviderName};
 pub use self::operations::NewOffer;

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::base::private_file;
 use crate::digest::Digest;
-use crate::storage::GroupCommit;
+use crate::storage::{GroupCommit, warn};
 
 /// Length at which the board is saved and the journal emptied: some ten thousand offers, which take
 /// some milliseconds to read.
@@ -75,7 +75,7 @@ impl SharedBoard {
     pub fn open(path: PathBuf, settings: &Settings, now_ms: u64) -> (Self, LoadResult) {
         let (mut board, result) = file::load(&path, settings, now_ms);
         let saved = board.revision;
-        file::replay(&mut board, &path);
+        file::replay(&mut board, &path).unwrap_or_else(warn);
         let board = Mutex::new(LiveBoard { board, pending: Vec::new() });
         let files = Mutex::new(BoardFiles { path, saved, journal: None });
         let commits = GroupCommit::default();

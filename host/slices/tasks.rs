@@ -11,8 +11,8 @@ use std::sync::Arc;
 
 pub use self::kind::{SliceJob, SliceKind};
 pub use self::limits::QueueLimits;
-use self::store::{OpenedTasks, TaskStore};
-pub use self::store::{encode_arguments, job_bytes, read_arguments};
+use self::store::OpenedTasks;
+pub use self::store::{TaskStore, encode_arguments, job_bytes, read_arguments};
 pub use self::task::{Task, TaskOutcome, TaskOutput, TaskWorkload};
 use crate::base::time::Clock;
 use crate::job::Tenant;

@@ -7,8 +7,10 @@ mod files;
 mod store;
 mod progress;
 mod kind;
+mod inspect;
 
 pub use self::files::{TaskDirectory, write_durably};
+pub use self::inspect::inspect;
 pub use self::kind::{PartsAttempt, PartsKind, PartsWork};
 pub use self::quota::PartsQuota;
 pub use self::task::{NOTES_BYTES_MAX, PartsOutcome, PartsResult, bounded_notes};

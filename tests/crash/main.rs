@@ -5,6 +5,7 @@
 //! The victim is this program, started again in another role, or the node itself. This program then
 //! opens the store that is left, and checks it against all promises.
 
+mod backup;
 mod ledger;
 mod market;
 mod nodes;
@@ -13,6 +14,7 @@ mod power;
 mod role;
 mod queue_killed;
 mod random;
+mod sweep;
 mod syncs;
 mod receiver_killed;
 mod trace;

@@ -70,14 +70,17 @@ impl Run {
         let before: Vec<&Call> =
             self.calls.iter().filter(|call| call.began < reply.began).collect();
         let (mut written, mut named) = (0, 0);
+        // A database needs only its log.
+        let spare = ["queue/index", "queue.end"].map(|name| self.store.join(name));
+        let is_needed = |file: &Path| {
+            file.starts_with(&self.store) && !spare.iter().any(|spare| file.starts_with(spare))
+        };
         for call in &before {
-            if let Some(file) =
-                call.file().filter(|file| call.is_write() && file.starts_with(&self.store))
-            {
+            if let Some(file) = call.file().filter(|file| call.is_write() && is_needed(file)) {
                 self.is_synced(call, file, reply);
                 written += 1;
             }
-            let made = call.made().filter(|made| made.starts_with(&self.store));
+            let made = call.made().filter(|made| is_needed(made));
             // A name that is renamed later need not be durable.
             let lasts = |name: &&Path| {
                 !before.iter().any(|other| other.is_rename() && other.paths()[0] == *name)
@@ -88,7 +91,7 @@ impl Run {
             }
         }
         assert!(
-            written >= 4 && named >= 6,
+            written >= 3 && named >= 5,
             "{written} writes, {named} names: the trace was not parsed correctly"
         );
     }
@@ -96,7 +99,7 @@ impl Run {
     /// Checks the steps from a submission, whose reply is `reply`, into the queue; `has_file` if
     /// the slice is stored in a file.
     fn check_queue(&self, reply: &Call, has_file: bool) {
-        let (database, files) = (self.store.join("queue/db"), self.store.join("files"));
+        let (database, files) = (self.store.join("queue/log-1"), self.store.join("files"));
         let inserted = self.written(&database, reply.began);
         let committed = self.synced(&database, inserted.ended);
         assert!(committed.ended < reply.began, "the record is on disk before the reply");
@@ -134,19 +137,16 @@ impl Run {
         let named = self.synced(&shard, renamed.ended);
         let sidecar = shard.join(format!("{digest}.receipts"));
         let listed = self.synced(&sidecar, self.written(&sidecar, reply.began).ended);
-        let (log, journal) = (self.store.join("queue/db"), self.store.join("journal"));
+        let (log, end) = (self.store.join("queue/log-1"), self.store.join("queue.end"));
         let inserted = self.written(&log, reply.began);
         assert!(
             listed.ended < inserted.began,
             "the sidecar is on disk before the database has the record"
         );
         let committed = self.synced(&log, inserted.ended);
-        let counted = self.written(&journal, reply.began);
-        assert!(committed.ended < counted.began, "the journal is never ahead of the database");
-        let counted = self.synced(&journal, counted.ended);
-        for (what, step) in
-            [("its name", named), ("the record", committed), ("the journal", counted)]
-        {
+        let confirmed = self.written(&end, reply.began);
+        assert!(committed.ended < confirmed.began, "the confirmed end is never ahead of the log");
+        for (what, step) in [("its name", named), ("the record", committed)] {
             assert!(step.ended < reply.began, "{what} is on disk before the reply");
         }
     }

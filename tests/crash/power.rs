@@ -17,11 +17,9 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-use compute_base::storage::{Batch, Database};
 use parking_lot::MutexGuard;
 
 use crate::random::Random;
-use crate::support::kernel::intercept;
 use crate::support::node::SERVE;
 use crate::support::{
     Message, TestNode, Workplace, blake3, http, noise, require, wait_for, wait_until,
@@ -38,8 +36,7 @@ const LOSSES_EACH: u64 = 10;
 const DISK_BYTES: u64 = 256 << 20;
 
 /// Senders of slices, each with a token of its own. At once, the node writes for four requests of
-/// one token, or for twelve of several. Only the latter are enough for sled to move records and to
-/// overwrite their former places between two syncs.
+/// one token, or for twelve of several.
 const SENDERS: u64 = 32;
 
 /// The longest time between the last sync and the loss.
@@ -254,8 +251,7 @@ fn write_back(directory: &Path, random: &mut Random) {
                 if random.below(4) == 0 {
                     continue;
                 }
-                // SAFETY: the call has integers only, and the file is open. The C function of this
-                // name is the node's own in this process.
+                // SAFETY: the call has integers only, and the file is open.
                 let written = unsafe {
                     libc::syscall(
                         libc::SYS_sync_file_range,
@@ -320,36 +316,4 @@ fn acknowledged_records_survive_a_loss_of_power() {
         println!("{all} lost of {}", losses.min(first + LOSSES_EACH));
     }
     assert_eq!(all, 0, "losses of power, of {losses}, that lost something");
-}
-
-/// sled writes a page with long records to a file of its own.
-#[test]
-fn long_records_survive_a_loss_of_power() {
-    if !can_mount() {
-        return;
-    }
-    let records: Vec<_> = (0..40).map(|number| noise(number, 3_000)).collect();
-    // A file system with file attributes, and one without.
-    for ioctl_result in [None, Some(-libc::ENOTTY)] {
-        let here = Workplace::new();
-        let (image, copy) = (here.sparse("disk", 16 << 20), here.path("copy"));
-        let (before, after) = (here.path("before"), here.path("after"));
-        assert!(run(Command::new("mkfs.ext4").arg("-qF").arg(&image)));
-        let _disk = Disk::mount(&image, &before);
-        let open = || Database::open(&before.join("store"), 1).unwrap();
-        let database = intercept(&[libc::SYS_ioctl], move |_| ioctl_result, open).unwrap();
-        for (number, record) in (0..).zip(&records) {
-            let mut batch = Batch::default();
-            batch.insert(&[b'r', number as u8], &record[..]);
-            database.apply(batch).unwrap();
-            database.flush(number, database.epoch(), || (number + 1, ()), Ok).unwrap();
-        }
-        assert_ne!(std::fs::read_dir(before.join("store/blobs")).unwrap().count(), 0);
-
-        copy_at_rest(&image, &copy);
-        let _copy = Disk::mount(&copy, &after);
-        let database = Database::open(&after.join("store"), 1).unwrap();
-        let found: Vec<_> = database.prefixed(b"r").map(|pair| pair.unwrap().1).collect();
-        assert!(found == records, "{ioctl_result:?}: {} records are left", found.len());
-    }
 }

@@ -345,16 +345,15 @@ fn a_full_disk_loses_no_printed_proof() {
 }
 
 #[test]
-fn a_damaged_proof_store_is_moved_aside_and_replaced() {
+fn a_damaged_proof_store_of_a_release_is_moved_aside() {
     let here = Workplace::new();
     here.file("transcode.slice", "a slice");
     let line = format!("{}  transcode.slice\n", blake3("a slice"));
     here.run("compute run transcode.slice").is(0, &line, "");
     // Damage that sled detects, and damage that it does not: sled accepts an empty log as empty.
-    let damages =
-        [("db", vec![]), ("conf", vec![0xff; 300]), ("db", vec![0xff; 300]), ("db", vec![])];
-    for (n, (file, damage)) in (1..).zip(damages) {
-        here.file(format!("node-data/state/proofs/{file}"), &damage);
+    for (n, damage) in (1..).zip([vec![], vec![0xff; 300]]) {
+        let _ = std::fs::remove_dir_all(here.path("node-data/state/proofs"));
+        here.file("node-data/state/proofs/db", &damage);
         let ran = here.run("compute run transcode.slice");
         assert_eq!((ran.code, &*ran.stdout), (0, &*line), "{}", ran.stderr);
         let moved = format!("node-data/state/proofs.damaged-{n}");
@@ -364,7 +363,7 @@ fn a_damaged_proof_store_is_moved_aside_and_replaced() {
         );
         assert!(ran.stderr.ends_with(&warning), "{}", ran.stderr);
         assert_eq!(
-            std::fs::read(here.path(moved).join(file)).unwrap().get(..300).unwrap_or_default(),
+            std::fs::read(here.path(moved).join("db")).unwrap().get(..300).unwrap_or_default(),
             damage
         );
         here.run("compute run transcode.slice").is(0, &line, "");

@@ -100,7 +100,7 @@ fn a_damaged_key_is_never_replaced() {
     let remedy = "error: the node's key `node-data/state/node.key` is damaged: the first line is \
     not `compute-host node key v1`. The node does not replace it, because others know the node by \
     this key. Move the file away, and restore a backup with `node key import`; without a backup, \
-    the node creates a new key\n";
+    run `node fsck --forget key`\n";
     std::fs::write(&path, "text").unwrap();
     here.run("key show").is(2, "", remedy);
 
@@ -370,7 +370,8 @@ fn a_replaced_key_file_cannot_be_rotated() {
     let keyring = keyring(&here);
     let signer = Signer::new(keyring.node_key(now()).unwrap().0);
     let signing = signer.public();
-    std::fs::remove_file(keyring.path()).unwrap();
+    here.public_key();
+    std::fs::rename(here.path("node-data/state/node.key"), keyring.path()).unwrap();
     let error = signer.rotate(&keyring, now()).unwrap_err();
     assert!(
         matches!(error, KeyError::Replaced { signing: known, .. } if known == signing),

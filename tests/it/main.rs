@@ -15,6 +15,7 @@ mod confinement;
 mod cost;
 mod courier;
 mod dashboard;
+mod data_dir;
 mod docs;
 mod doctor;
 mod faults;

@@ -31,10 +31,10 @@ fn pipes_and_links_in_the_state_directory_are_named() {
         "cache.key",
         "node.key",
         "odd",
-        "courier/journal",
-        "accepted/journal",
+        "courier/queue.end",
+        "accepted/queue/log-1",
         "proofs/db",
-        "accepted/queue/conf",
+        "accepted/queue/index/conf",
     ];
     for place in places {
         let (path, aside) = (state.join(place), here.path("aside"));

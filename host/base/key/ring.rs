@@ -25,6 +25,7 @@ use super::{
 };
 use crate::line_file::{LineFile, LineFileError};
 use crate::private_file;
+use crate::storage::RequiredFile;
 use crate::text;
 use crate::time::unix_ms;
 
@@ -40,7 +41,7 @@ pub enum KeyError {
     #[error(
         "the node's key `{}` is damaged: {cause}. The node does not replace it, because others \
         know the node by this key. Move the file away, and restore a backup with `node key \
-        import`; without a backup, the node creates a new key",
+        import`; without a backup, run `node fsck --forget key`",
         path.display()
     )]
     Damaged { path: PathBuf, cause: KeyTextError },
@@ -145,9 +146,17 @@ impl Keyring {
     /// that one of them created.
     pub fn node_key(&self, now: SystemTime) -> Result<(NodeKey, u64), KeyError> {
         let path = self.path();
-        if let Some(KeyFile { key, made_unix_ms }) = read_key(&path)? {
-            return Ok((key, made_unix_ms));
-        }
+        let KeyFile { key, made_unix_ms } =
+            read_key(&path)?.map_or_else(|| self.create(now), Ok)?;
+        // A key is also read from a full or read-only disk. The next use tries again.
+        let _ = RequiredFile::Key.require(&self.state);
+        Ok((key, made_unix_ms))
+    }
+
+    fn create(&self, now: SystemTime) -> Result<KeyFile, KeyError> {
+        let path = self.path();
+        let is_first = RequiredFile::Key.check(&self.state, &path);
+        is_first.map_err(|cause| KeyError::Io { path: self.state.clone(), cause })?;
         let new = new_key(&path, now)?;
         match private_file::create(&path, new.to_text().as_bytes()) {
             Ok(()) => {}
@@ -155,8 +164,7 @@ impl Keyring {
             Err(cause) => return Err(KeyError::Io { path, cause }),
         }
         // The key in the file counts, whichever process created it.
-        let KeyFile { key, made_unix_ms } = read_key(&path)?.ok_or_else(|| not_found(&path))?;
-        Ok((key, made_unix_ms))
+        read_key(&path)?.ok_or_else(|| not_found(&path))
     }
 
     /// Replaces the node's key by a new one, and stores the statement of the rotation. No other

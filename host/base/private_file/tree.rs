@@ -134,7 +134,7 @@ pub fn is_not_a_file(error: &io::Error) -> bool {
 
 #[derive(Debug, thiserror::Error)]
 #[error("`{}` is {kind}, but this directory may contain only files and directories; remove it, or \
-replace it with the file itself", path.display())]
+replace it with the file itself. If it leads to a directory on another disk, mount that", path.display())]
 struct NotAFile {
     path: PathBuf,
     kind: &'static str,

@@ -1,153 +1,175 @@
-//! sled wrapper: catches sled's faults, groups flushes, and reopens after a disk failure.
+//! `Database`: ordered records that change in atomic batches. A batch is durable once it is in the
+//! log. sled has the same records and answers all queries; either copy is rebuilt from the other.
+//!
+//! | path          | content                                                |
+//! |---------------|--------------------------------------------------------|
+//! | `NAME/log-N`  | the batches; each compaction raises the generation `N` |
+//! | `NAME.end`    | the confirmed end of the log                           |
+//! | `NAME/index/` | sled                                                   |
+//! | `NAME/db`     | a stub, at which releases without a log stop           |
 
-mod blobs;
-mod handle;
-mod open;
+mod batch;
+mod index;
+mod end;
+mod log;
+mod files;
+mod migration;
+mod recovery;
+mod range;
 
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 
-use self::handle::Handle;
-use self::open::{OpenDatabase, sync_all_in};
-use super::StorageError;
+pub use self::batch::WriteBatch;
+use self::end::{EndFile, LogEnd};
+pub use self::files::{DatabaseFiles, unused_path};
+use self::index::{KEYS_END, SledIndex};
+use self::log::{BatchLog, NewLog};
+pub use self::migration::FormerLayout;
+use self::range::RecordRange;
+use self::recovery::{LOSS_KEY, Recovered};
 use super::group_commit::GroupCommit;
-use super::reserve;
-use super::sync_file_range::check_writes;
+use super::health::{DiskWatch, StoreHealth};
+use super::{StorageError, reserve, warn};
+use crate::pause;
 
-/// Segment size of sled, which writes a segment at every open. Its default is 512 KiB.
-const SEGMENT_BYTES: usize = 64 << 10;
+/// A log is compacted when it has twice the size of its records, and so many bytes more.
+const SLACK_BYTES: u64 = 1 << 20;
 
-/// Minimum interval between attempts to reopen a failed database.
-const REOPEN_RETRY: Duration = Duration::from_millis(500);
+pub type KeyValue = (sled::IVec, sled::IVec);
 
+/// The order of its locks is `end`, `writer`, `index`.
 pub struct Database {
     path: PathBuf,
-    version: u8,
-    /// `None` if the last attempt to reopen the database failed.
-    open: RwLock<Option<OpenDatabase>>,
-    /// All changes with a sequence number below this one are known to be on disk.
-    flushed: AtomicU64,
-    flushes: GroupCommit<Result<(), Arc<StorageError>>>,
-    /// The first write failure. After one, the system treats the data as written and reports no
-    /// more errors. So all later calls fail until the database is reopened.
-    failed: Mutex<Option<DatabaseFailure>>,
-    has_failed: AtomicBool,
-    epoch: AtomicU64,
+    /// Locked while the log is synced or replaced.
+    end: Mutex<EndFile>,
+    writer: Mutex<LogWriter>,
+    index: Mutex<SledIndex>,
+    flushed: Mutex<Change>,
+    flushes: GroupCommit<()>,
+    /// The first failure. Linux reports a failed write only once, so all later writes must fail
+    /// until the database is reopened.
+    failure: Mutex<Option<Arc<StorageError>>>,
+    watch: DiskWatch,
+    rebuilds: AtomicU64,
+    _lock: File,
 }
 
-struct DatabaseFailure {
-    error: Arc<StorageError>,
-    /// Time of the last attempt to reopen the database.
-    reopened: Option<Instant>,
+struct LogWriter {
+    log: BatchLog,
+    latest: Change,
+    /// The length of the log at its last failed compaction.
+    postponed_at: u64,
 }
 
-/// Opening of the database in which a change was made. Changes of an earlier epoch may be lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Epoch(u64);
+/// An applied batch, which may not be durable yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Change {
+    /// The number of reopenings before it. Each may lose the changes that were not flushed.
+    epoch: u64,
+    number: u64,
+}
 
 impl Database {
-    /// Opens or creates the database in the directory `path`, with records of this `version`. No
-    /// other process may have it open. [`StorageError::Failed`] means that the database is damaged.
-    pub fn open(path: &Path, version: u8) -> Result<Self, StorageError> {
-        if !path.exists() {
-            OpenDatabase::create(path, version)?;
-            let database = Self::open(path, version)?;
-            // Files that sled creates when it opens need durable directory entries, too.
-            sync_all_in(path).map_err(|cause| StorageError::Io { path: path.to_owned(), cause })?;
-            return Ok(database);
-        }
-        // A process that has just ended can hold sled's lock slightly longer than its other locks.
-        let open = OpenDatabase::when_unlocked(path, version)?;
+    /// Opens, migrates or creates the database in the directory `path`. [`StorageError::Failed`]
+    /// means that it is damaged beyond repair. The caller must look at [`Database::loss`].
+    pub fn open(path: &Path, former: FormerLayout) -> Result<Self, StorageError> {
+        let lock = DatabaseFiles(path).lock().map_err(of_store(path))?;
+        let is_new = migration::prepare(path, former)?;
+        let Recovered { log, end, index, was_rebuilt } = Recovered::from_disk(path)?;
         Ok(Self {
             path: path.to_owned(),
-            version,
-            open: RwLock::new(Some(open)),
-            flushed: AtomicU64::new(0),
+            end: Mutex::new(end),
+            writer: Mutex::new(LogWriter { log, latest: Change::default(), postponed_at: 0 }),
+            index: Mutex::new(index),
+            flushed: Mutex::default(),
             flushes: GroupCommit::default(),
-            failed: Mutex::default(),
-            has_failed: AtomicBool::new(false),
-            epoch: AtomicU64::new(0),
+            failure: Mutex::default(),
+            watch: DiskWatch::default(),
+            rebuilds: AtomicU64::new((was_rebuilt && !is_new).into()),
+            _lock: lock,
         })
     }
 
-    /// Reopens the database after a failure, so that it reflects what is on disk. Returns an error
-    /// while that is impossible. The caller makes no change meanwhile, and afterwards reads all
-    /// derived state again. Attempts are at least `REOPEN_RETRY` apart.
+    /// Opens a temporary copy for `inspect`, also of a database that is in use. A damaged log is an
+    /// error.
+    pub fn inspect<T>(
+        path: &Path,
+        former: FormerLayout,
+        inspect: impl FnOnce(&Self) -> T,
+    ) -> Result<T, StorageError> {
+        DatabaseFiles(path).check_log()?;
+        let (_scratch, copy) = DatabaseFiles(path).copy().map_err(|cause| {
+            of_store(path)(io::Error::other(format!("cannot copy it to `TMPDIR`: {cause}")))
+        })?;
+        let of_original = |message| StorageError::Failed { path: path.to_owned(), message };
+        let database = Self::open(&copy, former).map_err(|error| match error {
+            StorageError::Failed { message, .. } => of_original(message),
+            other => other,
+        })?;
+        database.loss()?.map_or_else(|| Ok(inspect(&database)), |loss| Err(of_original(loss)))
+    }
+
+    /// Reopens a failed database, so that it reflects what is on disk. The caller makes no change
+    /// meanwhile, and afterwards reads all derived state again.
     pub fn reopen(&self) -> Result<(), StorageError> {
-        let mut failed = self.failed.lock();
-        let Some(failure) = &mut *failed else { return Ok(()) };
-        let is_early = failure.reopened.is_some_and(|last| last.elapsed() < REOPEN_RETRY);
-        if is_early || reserve::shortage(&self.path).is_some() {
-            return Err(StorageError::Shared(failure.error.clone()));
+        if !self.has_failed() || reserve::shortage(&self.path).is_some() {
+            return self.check();
         }
-        failure.reopened = Some(Instant::now());
-        let mut open = self.open.write();
-        self.epoch.fetch_add(1, Ordering::SeqCst);
-        if let Some(OpenDatabase { handle, log, .. }) = open.take() {
-            drop(handle);
-            // Drop the page cache of the log: it may hold data that could not be written.
-            let _ = rustix::fs::fadvise(&log, 0, None, rustix::fs::Advice::DontNeed);
-        }
-        match OpenDatabase::when_unlocked(&self.path, self.version) {
-            Ok(opened) => *open = Some(opened),
-            Err(error) => {
-                failure.error = Arc::new(error);
-                return Err(StorageError::Shared(failure.error.clone()));
-            }
-        }
-        *failed = None;
-        self.has_failed.store(false, Ordering::SeqCst);
+        let (mut end, mut writer) = (self.end.lock(), self.writer.lock());
+        let mut index = self.index.lock();
+        index.close();
+        let recovered = Recovered::from_disk(&self.path).map_err(Arc::new).map_err(|error| {
+            *self.failure.lock() = Some(error.clone());
+            StorageError::Shared(error)
+        })?;
+        let latest = Change { epoch: writer.latest.epoch + 1, number: 0 };
+        *writer = LogWriter { log: recovered.log, latest, postponed_at: 0 };
+        (*end, *index) = (recovered.end, recovered.index);
+        self.rebuilds.fetch_add(recovered.was_rebuilt.into(), Ordering::Relaxed);
+        *self.flushed.lock() = latest;
+        *self.failure.lock() = None;
         Ok(())
     }
 
-    /// Marks the database as failed: all later calls fail until it is reopened.
-    pub fn fail(&self, error: StorageError) -> StorageError {
-        StorageError::Shared(self.fail_shared(error))
+    /// Describes the batches that both copies have lost, until [`Database::accept_loss`].
+    pub fn loss(&self) -> Result<Option<String>, StorageError> {
+        Ok(self.get(LOSS_KEY)?.map(|text| String::from_utf8_lossy(&text).into_owned()))
     }
 
-    fn fail_shared(&self, error: StorageError) -> Arc<StorageError> {
-        let mut failed = self.failed.lock();
-        let failure = failed
-            .get_or_insert_with(|| DatabaseFailure { error: Arc::new(error), reopened: None });
-        self.has_failed.store(true, Ordering::SeqCst);
-        failure.error.clone()
+    /// Warns of a loss and its `effect`, and goes on after `repair`, which makes the remaining
+    /// records consistent.
+    pub fn accept_loss(&self, effect: &str, mut repair: WriteBatch) -> Result<(), StorageError> {
+        let loss = self.loss()?.unwrap_or_default();
+        warn(format_args!("the store `{}` is damaged: {loss}; {effect}", self.path.display()));
+        repair.remove(LOSS_KEY);
+        self.flush(self.apply(repair)?)
+    }
+
+    /// Marks the database as failed: all later changes fail until it is reopened.
+    pub fn fail(&self, error: StorageError) -> StorageError {
+        StorageError::Shared(self.failure.lock().get_or_insert_with(|| error.into()).clone())
     }
 
     /// Returns whether the database must be reopened.
     pub fn has_failed(&self) -> bool {
-        self.has_failed.load(Ordering::SeqCst)
+        self.failure.lock().is_some()
     }
 
     /// Returns the error if the database has failed.
     pub fn check(&self) -> Result<(), StorageError> {
-        if !self.has_failed() {
-            return Ok(());
-        }
-        self.failed
-            .lock()
-            .as_ref()
-            .map_or(Ok(()), |failure| Err(StorageError::Shared(failure.error.clone())))
+        self.failure.lock().clone().map_or(Ok(()), |error| Err(StorageError::Shared(error)))
     }
 
-    pub fn epoch(&self) -> Epoch {
-        Epoch(self.epoch.load(Ordering::SeqCst))
-    }
-
-    fn handle(&self) -> Result<Handle, StorageError> {
-        let open = self.open.read();
-        match &*open {
-            Some(open) => Ok(open.handle.clone()),
-            None => {
-                drop(open);
-                self.check()?;
-                Err(self.io(io::ErrorKind::NotConnected.into()))
-            }
-        }
+    /// Never waits for the disk.
+    pub fn health(&self) -> StoreHealth {
+        let problem = self.watch.check(&self.path).and_then(|()| self.check()).err();
+        StoreHealth { problem, rebuilds: self.rebuilds.load(Ordering::Relaxed) }
     }
 
     pub fn path(&self) -> &Path {
@@ -155,38 +177,20 @@ impl Database {
     }
 
     pub fn get(&self, key: &[u8]) -> Result<Option<sled::IVec>, StorageError> {
-        self.call(|db| db.get(key))
+        self.in_index(|index| index.get(key))
     }
 
     /// Returns the records whose keys begin with `prefix`, in key order.
-    pub fn prefixed(
-        &self,
-        prefix: &[u8],
-    ) -> impl DoubleEndedIterator<Item = Result<KeyValue, StorageError>> {
-        self.pairs(move |db| db.scan_prefix(prefix))
+    pub fn prefixed(&self, prefix: &[u8]) -> RecordRange<'_> {
+        let Some(last) = prefix.iter().rposition(|byte| *byte < u8::MAX) else {
+            return self.between(prefix, KEYS_END);
+        };
+        self.between(prefix, &[&prefix[..last], &[prefix[last] + 1]].concat())
     }
 
     /// Returns the records with keys from `from` (inclusive) to `to` (exclusive).
-    pub fn between(
-        &self,
-        from: &[u8],
-        to: &[u8],
-    ) -> impl DoubleEndedIterator<Item = Result<KeyValue, StorageError>> {
-        self.pairs(move |db| db.range(from..to))
-    }
-
-    fn pairs(
-        &self,
-        select: impl FnOnce(&sled::Db) -> sled::Iter,
-    ) -> impl DoubleEndedIterator<Item = Result<KeyValue, StorageError>> {
-        let pairs = |handle: Handle| {
-            select(&handle.db).map(move |pair| pair.map_err(|error| self.failed(&handle, error)))
-        };
-        let (pairs, error) = match self.handle() {
-            Ok(handle) => (Some(pairs(handle)), None),
-            Err(error) => (None, Some(Err(error))),
-        };
-        error.into_iter().chain(pairs.into_iter().flatten())
+    pub fn between(&self, from: &[u8], to: &[u8]) -> RecordRange<'_> {
+        RecordRange::new(self, from.to_vec()..to.to_vec())
     }
 
     /// Returns whether any key begins with `prefix` and is not in `but`.
@@ -200,105 +204,124 @@ impl Database {
         Ok(false)
     }
 
-    /// Applies the whole batch or nothing, even if the process is killed. Not durable yet.
-    pub fn apply(&self, batch: sled::Batch) -> Result<(), StorageError> {
+    /// Applies a batch. After any crash or fault, all of it is there or nothing.
+    pub fn apply(&self, batch: WriteBatch) -> Result<Change, StorageError> {
+        pause::wait_for_backup();
+        let mut writer = self.writer.lock();
         self.check()?;
-        self.call(|db| db.apply_batch(batch)).map_err(|error| self.fail(error))
+        self.on_disk(|| writer.log.append(&batch))?;
+        self.in_index(|index| index.apply(&batch))?;
+        writer.latest.number += 1;
+        Ok(writer.latest)
     }
 
-    /// Returns whether a change is on disk. Numbers count from 0 since the database was opened.
-    pub fn is_flushed(&self, sequence: u64) -> bool {
-        sequence < self.flushed.load(Ordering::Acquire)
+    pub fn latest_change(&self) -> Change {
+        self.writer.lock().latest
     }
 
-    /// Returns the number of changes that are on disk.
-    pub fn flushed(&self) -> u64 {
-        self.flushed.load(Ordering::Acquire)
-    }
-
-    /// Marks all changes before this number as durable.
-    pub fn set_flushed(&self, before: u64) {
-        self.flushed.store(before, Ordering::Release);
-    }
-
-    /// Returns when the change with this number and epoch is on disk. Concurrent callers share a
-    /// flush. `applied` returns the number of changes before the flush. `then` runs after it,
-    /// before any caller returns. A disk failure fails all later calls until the database is
-    /// reopened.
-    pub fn flush<T>(
-        &self,
-        sequence: u64,
-        epoch: Epoch,
-        applied: impl FnOnce() -> (u64, T),
-        then: impl FnOnce(T) -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
-        let is_lost = || self.epoch() != epoch;
-        if is_lost() || !self.is_flushed(sequence) {
-            let flush = || {
-                let (before, state) = applied();
-                if before > self.flushed.load(Ordering::Acquire) {
-                    self.sync()
-                        .and_then(|()| then(state))
-                        .map_err(|error| self.fail_shared(error))?;
-                    self.set_flushed(before);
-                }
-                Ok(())
-            };
-            self.flushes.join(flush).map_err(StorageError::Shared)?;
+    /// Returns when the change is durable. Concurrent callers share a sync.
+    pub fn flush(&self, change: Change) -> Result<(), StorageError> {
+        let is_durable = || {
+            let flushed = self.flushed.lock();
+            flushed.epoch == change.epoch && flushed.number >= change.number
+        };
+        if !is_durable() {
+            // An error stays in `failure`.
+            self.flushes.join(|| drop(self.commit()));
         }
-        if is_lost() {
-            let message = "changes that were made while the disk failed may be lost".to_owned();
-            return Err(StorageError::Failed { path: self.path.clone(), message });
+        if is_durable() {
+            return Ok(());
+        }
+        self.check()?;
+        let lost = io::Error::other("changes that were made while the disk failed may be lost");
+        Err(of_store(&self.path)(lost))
+    }
+
+    fn commit(&self) -> Result<(), StorageError> {
+        let mut end = self.end.lock();
+        let (latest, file, confirmed) = {
+            let writer = self.writer.lock();
+            self.check()?;
+            (writer.latest, writer.log.file.clone(), self.end_of(&writer.log))
+        };
+        if latest.number == self.flushed.lock().number {
+            return Ok(());
+        }
+        self.on_disk(|| file.sync_data().and_then(|()| end.write(confirmed)))?;
+        *self.flushed.lock() = latest;
+
+        let mut writer = self.writer.lock();
+        writer.log.synced = confirmed.bytes;
+        let needed = NewLog::bytes_for(confirmed.contents).max(writer.postponed_at);
+        if writer.log.bytes > 2 * needed + SLACK_BYTES {
+            self.compact(&mut end, &mut writer)?;
+            if self.in_index(|index| index.is_sparse())? {
+                self.rebuild_index(&writer.log)?;
+            }
         }
         Ok(())
     }
 
-    fn sync(&self) -> Result<(), StorageError> {
-        self.check()?;
-        self.call(|db| db.flush())?;
-        let Some(OpenDatabase { handle, log, blobs }) = &*self.open.read() else { return Ok(()) };
-        blobs.sync(handle.log_end()).and_then(|()| check_writes(log)).map_err(|it| self.io(it))
+    /// Frees the space of all removed records now.
+    pub fn shrink(&self) -> Result<(), StorageError> {
+        let (mut end, mut writer) = (self.end.lock(), self.writer.lock());
+        self.compact(&mut end, &mut writer)?;
+        self.rebuild_index(&writer.log)
     }
 
-    /// Breaks the next sync, like a faulty disk, for the tests of a store. Returns the log file
-    /// that the sync would use.
-    ///
-    /// # Panics
-    /// If the database is not open.
+    /// Replaces the log by one with only the current records. Queries go on meanwhile.
+    fn compact(&self, end: &mut EndFile, writer: &mut LogWriter) -> Result<(), StorageError> {
+        self.check()?;
+        let records = self.prefixed(&[]).map(|pair| pair.map_err(io::Error::other));
+        let new = match NewLog::write(&self.path, writer.log.generation + 1, records, &self.watch) {
+            Ok(new) => new,
+            // The former log is whole, and the disk may lack only the space for a second one.
+            Err(error) => {
+                warn(format_args!("cannot compact `{}` now: {error}", self.path.display()));
+                writer.postponed_at = writer.log.bytes;
+                return self.check();
+            }
+        };
+        self.in_index(|index| index.confirm(new.contents))?;
+        writer.log = self.on_disk(|| new.install())?;
+        writer.postponed_at = 0;
+        let confirmed = self.end_of(&writer.log);
+        self.on_disk(|| end.write(confirmed))
+    }
+
+    /// sled hardly ever shortens its file.
+    fn rebuild_index(&self, log: &BatchLog) -> Result<(), StorageError> {
+        let mut index = self.index.lock();
+        let rebuilt = recovery::rebuild_again(&self.path, log, &mut index, &self.watch);
+        rebuilt.map_err(|cause| self.fail(of_store(&self.path)(cause)))
+    }
+
+    fn end_of(&self, log: &BatchLog) -> LogEnd {
+        log.end(self.index.lock().contents())
+    }
+
+    fn in_index<T>(
+        &self,
+        call: impl FnOnce(&mut SledIndex) -> io::Result<T>,
+    ) -> Result<T, StorageError> {
+        let mut index = self.index.lock();
+        self.on_disk(|| call(&mut index))
+    }
+
+    fn on_disk<T>(&self, call: impl FnOnce() -> io::Result<T>) -> Result<T, StorageError> {
+        self.watch.during(call).map_err(|cause| self.fail(of_store(&self.path)(cause)))
+    }
+
+    /// Lets the next flush fail, like a faulty disk, for the tests of a store.
     #[cfg(debug_assertions)]
     #[doc(hidden)]
-    pub fn break_sync(&self) -> std::fs::File {
-        let device = std::fs::File::open("/dev/null").unwrap();
-        std::mem::replace(&mut self.open.write().as_mut().unwrap().log, device)
-    }
-
-    fn call<T>(&self, call: impl FnOnce(&sled::Db) -> sled::Result<T>) -> Result<T, StorageError> {
-        let handle = self.handle()?;
-        call(&handle.db).map_err(|error| self.failed(&handle, error))
-    }
-
-    fn failed(&self, handle: &Handle, error: sled::Error) -> StorageError {
-        let sled::Error::Io(cause) = error else {
-            return StorageError::Failed { path: self.path.clone(), message: error.to_string() };
-        };
-        // First, so that other callers get this cause, and not that of the stop.
-        let error = self.fail(self.io(cause));
-        handle.stop();
-        error
-    }
-
-    fn io(&self, cause: io::Error) -> StorageError {
-        StorageError::Io { path: self.path.clone(), cause }
+    pub fn break_sync(&self) {
+        self.end.lock().file = File::open("/dev/null").expect("Linux has this device");
     }
 }
 
-pub type KeyValue = (sled::IVec, sled::IVec);
-pub use sled::Batch;
-
-/// Returns an unused path beside `path`, for a store that is moved aside.
-pub fn unused_path(path: &Path, label: &str) -> PathBuf {
-    let named = |n: u32| path.with_extension(format!("{label}-{n}"));
-    (1..).map(named).find(|name| !name.exists()).expect("fewer than 2^32 such stores exist")
+fn of_store(path: &Path) -> impl Fn(io::Error) -> StorageError + Copy + '_ {
+    |cause| StorageError::Io { path: path.to_owned(), cause }
 }
 
 #[cfg(test)]

@@ -61,14 +61,22 @@ pub fn encode_as(version: u8, value: &impl Serialize) -> Vec<u8> {
 }
 
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, NotARecord> {
+    options().deserialize(payload_of(bytes)?).map_err(|_| NotARecord::Damaged)
+}
+
+/// Decodes the first fields of a record.
+pub fn decode_start<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, NotARecord> {
+    let options = options().allow_trailing_bytes();
+    options.deserialize(payload_of(bytes)?).map_err(|_| NotARecord::Damaged)
+}
+
+fn payload_of(bytes: &[u8]) -> Result<&[u8], NotARecord> {
     let (stored, rest) = bytes.split_first_chunk().ok_or(NotARecord::Damaged)?;
     if *stored != checksum(rest) {
         return Err(NotARecord::Damaged);
     }
     match rest.split_first() {
-        Some((&(VERSION..=VERSION_MAX), payload)) => {
-            options().deserialize(payload).map_err(|_| NotARecord::Damaged)
-        }
+        Some((&(VERSION..=VERSION_MAX), payload)) => Ok(payload),
         Some((&newer, _)) if newer > VERSION_MAX => Err(NotARecord::Newer(newer)),
         _ => Err(NotARecord::Damaged),
     }

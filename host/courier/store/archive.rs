@@ -97,6 +97,11 @@ impl Archive {
         Ok(ArchiveOffset { segment: last, offset })
     }
 
+    pub fn has_entries(directory: &Path) -> Result<bool, CourierStoreError> {
+        let end = directory.exists().then(|| Self::end_of_files(directory)).transpose()?;
+        Ok(end.is_some_and(|end| end.segment > 1 || end.offset > HEAD_BYTES))
+    }
+
     /// Returns the position of the next entry. The database must record it.
     pub const fn end(&self) -> ArchiveOffset {
         self.end

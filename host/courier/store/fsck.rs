@@ -3,22 +3,18 @@
 //! contains the acknowledgements.
 
 use std::collections::HashMap;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
 use super::CourierStoreError;
 use super::archive::{Archive, ArchiveOffset, ArchivedAck};
 use super::bundles::BundleFiles;
-use super::check::{FsckReport, damaged};
+use super::check::FsckReport;
 use super::ledger::{Credit, CreditTotals};
 use super::records::{Received, SidecarRecord};
 use super::tally::CourierTally;
-use super::{CourierChange, CourierStore, VERSION, keys};
-use crate::base::private_file;
+use super::{CourierChange, CourierStore, FORMER, keys, read};
 use crate::key::PublicKey;
-use crate::storage::{
-    Batch, Database, StorageError, StoreJournal, decode, encode, if_exists, unused_path,
-};
+use crate::storage::{Database, DatabaseFiles, WriteBatch, decode, encode, if_exists, unused_path};
 use crate::wire::{Acknowledgement, Receipt, ReceiptId};
 
 /// Records per batch during a rebuild.
@@ -30,12 +26,9 @@ impl CourierStore {
     /// have the store open.
     pub(crate) fn fsck(directory: &Path) -> Result<FsckReport, CourierStoreError> {
         let mut report = FsckReport::default();
-        // sled may panic on damage, even during a read.
-        let open = || {
-            Self::open(directory).and_then(|store| store.check_records(|| false).map(|()| store))
-        };
-        let panicked = |_| Err(damaged(directory, "its files cannot be read".to_owned()));
-        let store = match catch_unwind(AssertUnwindSafe(open)).unwrap_or_else(panicked) {
+        let opened =
+            Self::open(directory).and_then(|store| store.check_records(|| false).map(|()| store));
+        let store = match opened {
             Ok(store) => store,
             Err(
                 error @ (CourierStoreError::Damaged { .. }
@@ -52,31 +45,27 @@ impl CourierStore {
     }
 
     /// Moves the database aside and builds a new one from the sidecars and the archive. The new one
-    /// gets its name when it is complete. After a crash before that, it is behind the journal, and
-    /// the next `fsck` begins again.
+    /// gets its name when it is complete. After a crash before that, the next `fsck` begins again.
     fn rebuild(directory: &Path, report: &mut FsckReport) -> Result<Self, CourierStoreError> {
-        let journal = directory.join("journal");
-        let before = StoreJournal::<CourierTally>::open(&journal)?.1.unwrap_or_default();
-        for name in ["queue", "journal"] {
-            let path = directory.join(name);
-            if path.exists() {
-                let aside = unused_path(&path, "damaged");
-                std::fs::rename(&path, &aside)
-                    .map_err(|cause| StorageError::Io { path: path.clone(), cause })?;
-                report.done.push(format!("moved `{}` to `{}`", path.display(), aside.display()));
-            }
-        }
+        let (unfinished, finished) = (directory.join("queue.rebuilt"), directory.join("queue"));
+        let former = Database::open(&finished, FORMER).ok();
+        let before: CourierTally =
+            former.and_then(|former| read(&former, keys::TALLY).ok()?).unwrap_or_default();
+        let aside = unused_path(&finished, "damaged");
+        DatabaseFiles(&finished).rename(&aside)?;
+        // The journal of a database that could not be migrated.
+        if_exists(std::fs::rename(directory.join("journal"), aside.join("journal")))
+            .map_err(CourierStoreError::at(&aside))?;
+        report.done.push(format!("moved `{}` to `{}`", finished.display(), aside.display()));
         let archive_directory = directory.join("archive");
         let end = if archive_directory.exists() {
             Archive::end_of_files(&archive_directory)?
         } else {
             ArchiveOffset::default()
         };
-        let (unfinished, finished) = (directory.join("queue.rebuilt"), directory.join("queue"));
-        let failed = |cause| StorageError::Io { path: unfinished.clone(), cause };
-        if_exists(std::fs::remove_dir_all(&unfinished)).map_err(failed)?;
-        let database = Database::open(&unfinished, VERSION)?;
-        // Counts of attempts cannot be rebuilt from the files, so they come from the journal.
+        DatabaseFiles(&unfinished).remove()?;
+        let database = Database::open(&unfinished, FORMER)?;
+        // Counts of attempts cannot be rebuilt from the files.
         let tally = CourierTally {
             // A count above 0, because this is not a new store.
             changes: 1,
@@ -86,7 +75,7 @@ impl CourierStore {
             invalid_acknowledgements: before.invalid_acknowledgements,
             ..CourierTally::default()
         };
-        let mut first = Batch::default();
+        let mut first = WriteBatch::default();
         first.insert(keys::TALLY, encode(&tally));
         database.apply(first)?;
         drop(database);
@@ -102,9 +91,7 @@ impl CourierStore {
             report.done.push(lost.to_owned());
         }
         drop(store);
-        std::fs::rename(&unfinished, &finished)
-            .and_then(|()| private_file::sync_directory_of(&finished))
-            .map_err(failed)?;
+        DatabaseFiles(&unfinished).rename(&finished)?;
         Self::open(directory)
     }
 

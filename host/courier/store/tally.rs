@@ -1,13 +1,10 @@
 //! Tally of the courier's store: counts, results, and a checksum of all live records. The database
-//! contains the tally and changes it together with what it counts. The journal, a separate file,
-//! contains a copy that is written after each flush. A database that silently lost its latest
-//! changes is behind the journal.
+//! contains the tally and changes it together with what it counts.
 
 use serde::{Deserialize, Serialize};
 
 use super::archive::ArchiveOffset;
 use crate::digest::Digest;
-use crate::storage::JournalState;
 
 const LIVE_DOMAIN: &str = "compute-host courier live record v1";
 
@@ -40,12 +37,6 @@ pub struct CourierTally {
     /// Current number of acknowledgements that are not in the archive yet.
     pub unarchived: u64,
     pub archive_end: ArchiveOffset,
-}
-
-impl JournalState for CourierTally {
-    fn changes(&self) -> u64 {
-        self.changes
-    }
 }
 
 impl CourierTally {

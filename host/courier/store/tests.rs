@@ -255,6 +255,7 @@ fn the_store_and_its_model_agree_after_each_change() {
             (receipt.state, receipt.attempts, receipt.attempted_ms) = (ReceiptState::Pending, 0, 0);
             (receipt.due_ms, receipt.last_error) = (receipt.created_ms, None);
         }
+        (model.attempts, model.failures) = (0, 0);
         model.check(&CourierStore::open(&path).unwrap());
     }
 }
@@ -327,7 +328,9 @@ fn a_receipt_in_a_sealed_segment_is_credited_once() {
 fn a_store_of_a_newer_version_is_not_opened_or_changed() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("queue");
-    drop(Database::open(&path, VERSION + 1).unwrap());
+    let mut batch = WriteBatch::default();
+    batch.insert(keys::TALLY, storage::encode_as(u8::MAX, &()));
+    Database::open(&path, FORMER).unwrap().apply(batch).unwrap();
     for _ in 0..2 {
         let opened = CourierStore::open(directory.path()).map(drop);
         for refused in [opened, CourierStore::fsck(directory.path()).map(drop)] {
@@ -336,5 +339,4 @@ fn a_store_of_a_newer_version_is_not_opened_or_changed() {
             };
         }
     }
-    drop(Database::open(&path, VERSION + 1).unwrap());
 }

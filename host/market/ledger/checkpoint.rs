@@ -21,7 +21,7 @@ use super::books::Books;
 use super::index::{IndexRows, SortedFile};
 use crate::seal::json;
 
-const VERSION: u32 = 2;
+const VERSION: u32 = 3;
 const BOOKS: &str = "books";
 const BOOKS_BYTES_MAX: u64 = 1 << 30;
 
@@ -50,6 +50,12 @@ struct CheckpointHead {
 impl Checkpoints {
     pub fn of(ledger: &Path, interval: u64) -> Self {
         Self { directory: ledger.with_extension("index"), interval, records_since: 0, writer: None }
+    }
+
+    /// Waits for the checkpoint in progress, and returns a successor that has counted no record.
+    pub fn restart(&mut self) -> Self {
+        drop(self.writer.take().map(JoinHandle::join));
+        Self::of(&self.directory, self.interval)
     }
 
     /// Returns the saved books and the length of the ledger that they cover. Removes a checkpoint
@@ -115,7 +121,11 @@ impl Checkpoints {
                 return Err(io::Error::other("the disk has failed"));
             }
             private_file::make_directory(&directory)?;
-            let files = add_file(&directory.join(end.to_string()), &rows, &files)?;
+            let files =
+                add_file(&directory.join(end.to_string()), &rows, &files).inspect_err(|error| {
+                    has_failed
+                        .fetch_or(error.kind() == io::ErrorKind::InvalidData, Ordering::SeqCst);
+                })?;
             save(&directory, &ledger, end, &books, &files)?;
             Ok(files)
         };

@@ -18,7 +18,10 @@ use crate::money::Money;
 use crate::seal::json;
 
 /// A key, an amount, a number and a mark, all big-endian.
-const ROW_BYTES: usize = 16 + 16 + 8 + 1;
+const FIELDS_BYTES: usize = 16 + 16 + 8 + 1;
+
+/// The fields, and the start of their digest.
+const ROW_BYTES: usize = FIELDS_BYTES + 4;
 
 /// Rows of one read. Keys are uniform, so two or three reads find a row among millions.
 const BLOCK_ROWS: u64 = 64;
@@ -104,6 +107,7 @@ impl SortedFile {
         file.set_len(0)?;
         let mut merged = BufWriter::with_capacity(1 << 20, file);
         while let Some(least) = heads.iter().flatten().copied().min_by_key(key_of) {
+            check_row(&least, path)?;
             merged.write_all(&least)?;
             for (head, source) in heads.iter_mut().zip(&mut sources) {
                 if head.is_some_and(|head| key_of(&head) == key_of(&least)) {
@@ -127,7 +131,12 @@ impl SortedFile {
             let end = rows.end.min(start + BLOCK_ROWS);
             let block = &mut buffer[..(end - start) as usize];
             self.file.read_exact_at(block.as_flattened_mut(), start * ROW_BYTES as u64)?;
-            match block.binary_search_by_key(&key, key_of) {
+            let found = block.binary_search_by_key(&key, key_of);
+            // The rows on both sides decide, wherever a damaged one has led the search.
+            let (Ok(at) | Err(at)) = found;
+            let mut deciding = block[at.saturating_sub(1)..].iter().take(2);
+            deciding.try_for_each(|row| check_row(row, &self.path))?;
+            match found {
                 Ok(at) => return Ok(Some(IndexRow::decode(&block[at]))),
                 Err(0) => {
                     rows.end = start;
@@ -154,6 +163,8 @@ impl IndexRow {
         row[..16].copy_from_slice(&key.to_be_bytes());
         row[16..32].copy_from_slice(&self.amount.nanos().to_be_bytes());
         row[32..40].copy_from_slice(&self.number.to_be_bytes());
+        let checksum = checksum_of(&row);
+        row[FIELDS_BYTES..].copy_from_slice(&checksum);
         row
     }
 
@@ -168,6 +179,19 @@ impl IndexRow {
 
 fn field<const N: usize>(bytes: &[u8], start: usize) -> [u8; N] {
     *bytes[start..].first_chunk().expect("each field is within its row")
+}
+
+fn checksum_of(row: &EncodedRow) -> [u8; 4] {
+    field(Digest::of(&row[..FIELDS_BYTES]).as_bytes(), 0)
+}
+
+/// At a damaged row, removes the directory of `file`, so that the next opening builds it again.
+fn check_row(row: &EncodedRow, file: &Path) -> io::Result<()> {
+    if row.ends_with(&checksum_of(row)) {
+        return Ok(());
+    }
+    file.parent().map(std::fs::remove_dir_all).transpose()?;
+    Err(io::Error::new(io::ErrorKind::InvalidData, "a row of the index is damaged"))
 }
 
 fn key_of(row: &EncodedRow) -> u128 {
@@ -189,6 +213,24 @@ fn next_row(source: &mut impl Read) -> io::Result<Option<EncodedRow>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_flipped_bit_gives_the_right_row_or_a_failure() {
+        for at in (0..100 * ROW_BYTES).step_by(23) {
+            let (directory, mut index) = (tempfile::tempdir().unwrap(), LedgerIndex::default());
+            (0..100).for_each(|key| index.put(&key, IndexRow::of_number(key)));
+            let path = directory.path().join("rows");
+            let file = SortedFile::merge(&path, &index.freeze().0, &[]).unwrap();
+            let mut bytes = std::fs::read(&path).unwrap();
+            bytes[at] ^= 0x80;
+            std::fs::write(&path, bytes).unwrap();
+            for (key, found) in (0..100).filter_map(|key| Some((key, file.get(hashed(&key)).ok()?)))
+            {
+                assert_eq!(found, Some(IndexRow::of_number(key)), "byte {at}");
+            }
+            assert!(!path.exists());
+        }
+    }
 
     #[test]
     fn merged_files_have_the_newest_row_of_each_key() {

@@ -21,6 +21,9 @@ fn a_lost_sector_at_the_end_loses_only_later_charges() {
             let mut torn = whole.clone();
             torn[sector..end].fill(0);
             fs::write(&path, &torn).unwrap();
+            RequiredFile::Ledger.confirm(shop.directory.path(), whole.len() as u64).unwrap();
+            assert!(Market::open(&path).is_err(), "no crash tears a confirmed record");
+            RequiredFile::Ledger.forget(shop.directory.path()).unwrap();
             Market::open(&path).unwrap();
             let kept = *starts.iter().rfind(|start| **start <= sector).unwrap();
             assert_eq!(fs::read(&path).unwrap(), whole[..kept]);
@@ -37,6 +40,7 @@ fn a_lost_sector_before_a_deposit_is_damage() {
     let shop = Shop::new();
     let (_, starts) = ledger_with(&shop, 5);
     shop.deposit(5, "second");
+    RequiredFile::Ledger.forget(shop.directory.path()).unwrap();
     let path = shop.directory.path().join("ledger");
     let mut damaged = fs::read(&path).unwrap();
     damaged[starts[0].next_multiple_of(512)..][..512].fill(0);
@@ -61,6 +65,7 @@ fn a_start_reads_only_what_follows_a_fitting_checkpoint() {
 
     // A backup from before the checkpoint.
     fs::write(&path, &whole[..starts[10]]).unwrap();
+    assert!(Market::inspect(&path).unwrap_err().to_string().contains("lost its last entries"));
     let shop = shop.restart(4);
     assert_eq!(shop.figures().0, 1_000 - 10 * RUN_NANOS - 55);
     drop(shop.market);
@@ -76,18 +81,18 @@ fn a_start_reads_only_what_follows_a_fitting_checkpoint() {
 }
 
 #[test]
-fn an_index_of_version_1_is_built_again() {
+fn an_index_of_an_earlier_version_is_built_again() {
     let mut shop = Shop::new().restart(4);
     ledger_with(&shop, 10);
     let (figures, books) = (shop.figures(), shop.directory.path().join("ledger.index/books"));
     shop = shop.restart(100);
     let saved = String::from_utf8(fs::read(&books).unwrap().split_off(32)).unwrap();
-    for version in [2, 1] {
-        let text = saved.replacen("\"version\":2", &format!("\"version\":{version}"), 1);
+    for version in [3, 2] {
+        let text = saved.replacen("\"version\":3", &format!("\"version\":{version}"), 1);
         let digest = Digest::of(text.as_bytes());
         fs::write(&books, [digest.as_bytes(), text.as_bytes()].concat()).unwrap();
         shop = shop.restart(100);
-        assert_eq!((shop.figures(), books.exists()), (figures, version == 2));
+        assert_eq!((shop.figures(), books.exists()), (figures, version == 3));
     }
 }
 

@@ -153,9 +153,13 @@ impl<K: TaskKind> DequeuedTask<K> {
             attempts: running.attempts,
             scratch: Mutex::new(queue.bytes.restore(tenant, 0)),
         };
-        let order = queue.runner.market().and_then(|market| market.resume(tenant, id.to_string()));
+        let order = queue.runner.market().map_or(Ok(None), |it| it.resume(tenant, id.to_string()));
+        let attempt = async {
+            let order = order.map_err(|error| AttemptError::of_run(id, &error.into()))?;
+            within(order, queue.kind.attempt(&task)).await
+        };
         let attempted = tokio::select! {
-            attempted = within(order, queue.kind.attempt(&task)) => attempted,
+            attempted = attempt => attempted,
             () = running.cancel.notified() => return Some((cancelled::<K>(), None)),
             never = self.report_progress() => match never {},
         };

@@ -20,13 +20,13 @@ use parking_lot::Mutex;
 use self::names::{KnownNames, NameList, name, tenant_in};
 use self::recent::{RecentProof, RecentProofs};
 pub(super) use self::record::{NewRecord, ProofRecord};
-use self::table::{ProofTable, stored_part};
+use self::table::{FORMER, ProofTable, stored_part};
 use super::earnings::Earnings;
 use crate::digest::Digest;
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::{Agreement, SliceProof};
 use crate::sandbox::SCRIPT_ASSET;
-use crate::storage::StorageError;
+use crate::storage::{Database, StorageError, StoreHealth, warn};
 
 /// A proof to store, with all that belongs to it.
 #[derive(Clone, Copy)]
@@ -114,6 +114,8 @@ impl ProofStore {
         let list = NameList::new(path.with_extension("names"), path.to_owned());
         let has_table = path.exists();
         let names = if has_table { list.read() } else { Some(KnownNames::default()) };
+        // The table takes the other proofs of a damaged file.
+        let names = names.filter(|_| recent.check().is_ok());
         Ok(Self {
             path: path.to_owned(),
             proofs_max,
@@ -138,6 +140,27 @@ impl ProofStore {
         self.table().map(drop)
     }
 
+    /// Opens the table, and frees the space of the proofs above its limit.
+    #[doc(hidden)]
+    pub fn trim(&self) -> Result<(), StorageError> {
+        self.table()?.trim()
+    }
+
+    #[doc(hidden)]
+    pub fn health(&self) -> StoreHealth {
+        self.table.get().map(ProofTable::health).unwrap_or_default()
+    }
+
+    /// Fails if the store at `path` is damaged, and changes nothing.
+    #[doc(hidden)]
+    pub fn inspect(path: &Path) -> Result<(), StorageError> {
+        if path.exists() {
+            Database::inspect(path, FORMER, |_| {})?;
+        }
+        let recent = path.with_extension("recent");
+        RecentProofs::read(recent.clone(), 0).map_err(StorageError::at(&recent))?.check()
+    }
+
     /// Returns the table. The first call opens it, and moves the recent proofs to it.
     fn table(&self) -> Result<&ProofTable, StorageError> {
         if let Some(table) = self.table.get() {
@@ -151,7 +174,8 @@ impl ProofStore {
         if let Some(moved_aside) = moved_aside {
             (self.on_moved)(moved_aside);
         }
-        if !beside.recent.proofs().is_empty() {
+        let is_damaged = beside.recent.check().map_err(warn).is_err();
+        if is_damaged || !beside.recent.proofs().is_empty() {
             self.remove_list()?;
             let recent = beside.recent.proofs();
             let tenants: Vec<Tenant> = recent.iter().map(|one| tenant_in(&one.name)).collect();

@@ -4,25 +4,24 @@
 //! | name            |                                                                          |
 //! |-----------------|--------------------------------------------------------------------------|
 //! | `queue/`        | the database, below                                                      |
-//! | `journal`       | its state, written after each flush; reveals lost changes                |
 //! | `files/`        | `<task>.slice`, `.assets` and `.output`: parts too long for the database |
 //! | `files/staged/` | files that are being written                                             |
 //!
-//! | key               | value                                   |
-//! |-------------------|-----------------------------------------|
-//! | `e` number        | `TaskRecord`: a task, and how it ended  |
-//! | `a` number, piece | its arguments and assets, until done    |
-//! | `i` number, piece | its slice, until done                   |
-//! | `o` number, piece | its guest's output, after it ended      |
-//! | `t`               | `TaskCounts`                            |
-//! | `n`               | total number of changes                 |
+//! | key        | value                                  |
+//! |------------|----------------------------------------|
+//! | `e` number | `TaskRecord`: a task, and how it ended |
+//! | `a` number | its arguments and assets, until done   |
+//! | `i` number | its slice, until done                  |
+//! | `o` number | its guest's output, after it ended     |
+//! | `t`        | `TaskCounts`                           |
 //!
-//! Acceptance is a promise. So a damaged store is not replaced by an empty one: opening it fails
-//! with an error that says so.
+//! Acceptance is a promise. So a missing database is not replaced by an empty one, and a lost batch
+//! is named.
 
 mod blob;
 mod record;
 mod index;
+mod repair;
 
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
@@ -32,24 +31,22 @@ use parking_lot::Mutex;
 
 use self::blob::{ALL, ASSETS, INPUTS, OUTPUT, SLICE, StoredBlob};
 use self::index::{EndedTask, TaskIndex, damaged, read};
-use self::record::{EndRecord, TaskCounts, TaskRecord, TasksState};
+use self::record::{EndRecord, TaskCounts, TaskRecord};
 use super::limits::QueueLimits;
 use super::task::{Task, TaskOutcome, TaskOutput};
 use crate::base::private_file;
 use crate::job::{JobSpec, RunRequest, RunSettings, Slice, SliceId, Tenant};
 use crate::queue::{KEPT_INPUT_SHARE, TaskId, TaskInfo, TaskStoreError, WaitingTask};
 use crate::storage::{
-    Batch, Database, Epoch, Evicted, Eviction, StagingDirectory, StorageError, StoreJournal,
-    encode, is_behind,
+    Change, Database, Evicted, Eviction, FormerLayout, StagingDirectory, StorageError, StoreHealth,
+    WriteBatch, encode,
 };
 
 pub use self::blob::{BlobWriter, encode_arguments, read_arguments};
 
-/// Version of the database.
-const VERSION: u8 = 1;
+const FORMER: FormerLayout = FormerLayout { in_pieces: &ALL, changes: Some(b"n") };
 
 const TALLY: &[u8] = b"t";
-const CHANGES: &[u8] = b"n";
 const RECORD: u8 = b'e';
 
 /// Returns the bytes that the arguments and assets of a task take.
@@ -57,24 +54,23 @@ pub fn job_bytes(settings: &RunSettings) -> u64 {
     encode_arguments(settings).iter().map(|piece| piece.len() as u64).sum()
 }
 
-/// Returns the key of a record. The number grows with each accepted task.
-fn record_key(number: u64) -> Vec<u8> {
-    [&[RECORD][..], &number.to_be_bytes()].concat()
+/// Returns the key of a task's record or part. The number grows with each accepted task.
+fn key(prefix: u8, number: u64) -> Vec<u8> {
+    [&[prefix][..], &number.to_be_bytes()].concat()
+}
+
+fn number_in(key: &[u8]) -> Option<u64> {
+    Some(u64::from_be_bytes(*key.get(1..)?.as_array()?))
 }
 
 pub struct TaskStore {
     database: Database,
-    journal: StoreJournal<TasksState>,
     staging: StagingDirectory,
     directory: PathBuf,
     quota: QueueLimits,
     /// Locked by each caller that makes a change.
     index: Mutex<TaskIndex>,
 }
-
-/// A change that is not on disk yet: its number, and the epoch of the database in which it was
-/// made.
-type UnflushedChange = (u64, Epoch);
 
 /// An opened store, and the tasks that had not ended when it was last closed or its process died.
 pub struct OpenedTasks {
@@ -90,31 +86,19 @@ impl TaskStore {
         private_file::make_directory(directory).map_err(io)?;
         let damaged = |message: &str| damaged(directory, message);
         let database =
-            Database::open(&directory.join("queue"), VERSION).map_err(|error| match error {
+            Database::open(&directory.join("queue"), FORMER).map_err(|error| match error {
                 StorageError::Failed { message, .. } => damaged(&message),
                 other => other.into(),
             })?;
         let files = directory.join("files");
-        let is_new = index::read_state(&database, directory)?.is_none();
-        let (journal, latest) = StoreJournal::open(&directory.join("journal"))?;
-        if is_new
-            && (latest.is_some_and(|state: TasksState| state.changes > 0)
-                || blob::files_in(&files)?.next().is_some())
-        {
+        repair::after_loss(&database, directory)?;
+        let is_new = database.get(TALLY)?.is_none();
+        if is_new && blob::files_in(&files)?.next().is_some() {
             return Err(damaged("its database is empty, but the files beside it are not"));
         }
         let (index, waiting) = TaskIndex::read(&database, directory)?;
-        if is_behind(&index.state, latest.as_ref()) {
-            return Err(damaged("it has lost changes that were on disk"));
-        }
-        if latest.is_none() {
-            // A store from before the journal existed gets one now.
-            journal.write(&index.state)?;
-        }
-        database.set_flushed(index.state.changes);
         let store = Self {
             database,
-            journal,
             staging: StagingDirectory::new(files),
             directory: directory.to_owned(),
             quota,
@@ -125,10 +109,7 @@ impl TaskStore {
         }
         // The process may have died before it finished its evictions, or the quota may be smaller
         // now.
-        let mut last = (0, store.database.epoch());
-        if !store.evict_over_quota(&mut last)?.is_empty() {
-            store.flush(last)?;
-        }
+        store.evict_over_quota(store.database.latest_change())?;
         store.staging.remove_leftovers()?;
         let mut has_input: HashSet<TaskId> = waiting.iter().map(|waiting| waiting.id).collect();
         let mut has_output = HashSet::new();
@@ -146,17 +127,22 @@ impl TaskStore {
         self.database.check()
     }
 
+    pub fn health(&self) -> StoreHealth {
+        self.database.health()
+    }
+
     /// Reopens a store that has failed. Returns whether the store had failed. Afterwards it
     /// reflects what is on disk: every task that was reported as accepted, and none that was
     /// reported as failed.
     pub fn reopen(&self) -> Result<bool, TaskStoreError> {
+        if !self.database.has_failed() {
+            return Ok(false);
+        }
         let withdrawn: Vec<TaskId> = {
             let index = &mut *self.index.lock();
-            if !self.database.has_failed() {
-                return Ok(false);
-            }
             self.database.reopen()?;
-            let read = index.read_again(&self.database, &self.directory);
+            let read = repair::after_loss(&self.database, &self.directory)
+                .and_then(|()| index.read_again(&self.database, &self.directory));
             read.map_err(|error| self.database.fail(error.into()))?;
             index.withdrawn.iter().copied().collect()
         };
@@ -247,9 +233,9 @@ impl TaskStore {
         let record = TaskRecord::new(task, arguments, slice);
         let insert = |_: &TaskIndex, change: &mut TaskChange| {
             let number = change.tally.accepted;
-            change.batch.insert(record_key(number), record.to_bytes());
-            change.insert_pieces(ASSETS, number, arguments, &arguments_inline);
-            change.insert_pieces(SLICE, number, slice, &slice_inline);
+            change.batch.insert(key(RECORD, number), record.to_bytes());
+            change.insert_part(ASSETS, number, &arguments_inline);
+            change.insert_part(SLICE, number, &slice_inline);
             change.tally.accepted += 1;
             change.tally.waiting += 1;
             Ok(number)
@@ -265,9 +251,9 @@ impl TaskStore {
         let _ = blob::remove(&self.files_directory(), id, &INPUTS);
         let removes = |index: &TaskIndex, change: &mut TaskChange| {
             let Some(number) = index.numbers.get(id).copied() else { return Ok(()) };
-            if let Some(record) = self.record_at(number)? {
-                change.remove_pieces(number, &record);
-                change.batch.remove(record_key(number));
+            if self.record_at(number)?.is_some() {
+                change.remove_input(number);
+                change.batch.remove(key(RECORD, number));
                 change.tally.waiting = change.tally.waiting.saturating_sub(1);
             }
             Ok(())
@@ -291,37 +277,24 @@ impl TaskStore {
         note: impl FnOnce(&mut TaskIndex, &T),
     ) -> Result<T, TaskStoreError> {
         let (made, unflushed) = self.apply(make, note)?;
-        self.flush(unflushed)?;
+        self.database.flush(unflushed)?;
         Ok(made)
     }
 
-    /// Makes a change as [`TaskStore::change`] does, but returns before it is on disk. Also
-    /// returns the change's number and epoch, for [`TaskStore::flush`].
+    /// Makes a change as [`TaskStore::change`] does, but returns before it is on disk.
     fn apply<T>(
         &self,
         make: impl FnOnce(&TaskIndex, &mut TaskChange) -> Result<T, TaskStoreError>,
         note: impl FnOnce(&mut TaskIndex, &T),
-    ) -> Result<(T, UnflushedChange), TaskStoreError> {
+    ) -> Result<(T, Change), TaskStoreError> {
         let mut index = self.index.lock();
-        let (number, epoch) = (index.state.changes, self.database.epoch());
-        let mut change = TaskChange { batch: Batch::default(), tally: index.state.tally };
+        let mut change = TaskChange { batch: WriteBatch::default(), tally: index.tally };
         let made = make(&index, &mut change)?;
-        let state = TasksState { changes: number + 1, tally: change.tally };
-        change.batch.insert(TALLY, encode(&state.tally));
-        change.batch.insert(CHANGES, encode(&state.changes));
-        self.database.apply(change.batch)?;
-        index.state = state;
+        change.batch.insert(TALLY, encode(&change.tally));
+        let unflushed = self.database.apply(change.batch)?;
+        index.tally = change.tally;
         note(&mut index, &made);
-        Ok((made, (number, epoch)))
-    }
-
-    fn flush(&self, unflushed: UnflushedChange) -> Result<(), TaskStoreError> {
-        let applied = || {
-            let state = self.index.lock().state;
-            (state.changes, state)
-        };
-        let (sequence, epoch) = unflushed;
-        Ok(self.database.flush(sequence, epoch, applied, |state| self.journal.write(&state))?)
+        Ok((made, unflushed))
     }
 
     fn record(&self, id: &TaskId) -> Result<Option<(u64, TaskRecord)>, TaskStoreError> {
@@ -331,7 +304,7 @@ impl TaskStore {
     }
 
     fn record_at(&self, number: u64) -> Result<Option<TaskRecord>, TaskStoreError> {
-        let bytes = self.database.get(&record_key(number))?;
+        let bytes = self.database.get(&key(RECORD, number))?;
         bytes.map(|bytes| read(&self.directory, &bytes)).transpose()
     }
 
@@ -384,28 +357,27 @@ impl TaskStore {
             record.keeps_input =
                 !is_success && record.input_bytes() <= outputs_bytes_max / KEPT_INPUT_SHARE;
             if !record.keeps_input {
-                change.remove_pieces(number, &record);
+                change.remove_input(number);
             }
             record.ended = Some(EndRecord::new(order, ending));
             if let Some((part, held)) = &stored {
                 record.set_output(*part);
-                change.insert_pieces(OUTPUT, number, *part, held);
+                change.insert_part(OUTPUT, number, held);
             }
-            change.batch.insert(record_key(number), record.to_bytes());
+            change.batch.insert(key(RECORD, number), record.to_bytes());
             change.tally.ended += 1;
             change.tally.waiting = change.tally.waiting.saturating_sub(1);
             change.tally.finished += 1;
             let held_bytes = record.held_bytes();
             Ok(TaskEnd::Now { tenant, order, keeps_input: record.keeps_input, held_bytes })
         };
-        let (ended, mut last) = self.apply(ends, |index, ended| {
+        let (ended, unflushed) = self.apply(ends, |index, ended| {
             let TaskEnd::Now { tenant, order, keeps_input, held_bytes } = ended else {
                 return;
             };
             index.add_ended(tenant, *order, EndedTask::new(*id, ending, *keeps_input), *held_bytes);
         })?;
-        let evicted = self.evict_over_quota(&mut last)?;
-        self.flush(last)?;
+        let evicted = self.evict_over_quota(unflushed)?;
         // If a removal fails, the next open of the store removes the files.
         if matches!(ended, TaskEnd::Now { keeps_input: false, .. }) {
             let _ = blob::remove(&self.files_directory(), id, &INPUTS);
@@ -418,13 +390,13 @@ impl TaskStore {
     }
 
     /// Evicts until the quota holds and returns the affected tasks, so that the caller can delete
-    /// their output files. Makes one change for each eviction: usually there is none or one. Not
-    /// durable until `last`, the number of the last change, is flushed.
-    fn evict_over_quota(&self, last: &mut UnflushedChange) -> Result<Vec<TaskId>, TaskStoreError> {
+    /// their output files. Makes one change for each eviction: usually there is none or one. These
+    /// share a flush with the change `before` them.
+    fn evict_over_quota(&self, before: Change) -> Result<Vec<TaskId>, TaskStoreError> {
         let next = |index: &TaskIndex| {
             index.retention.next_victim(self.quota.finished_max, self.quota.outputs_bytes_max)
         };
-        let mut evicted = Vec::new();
+        let (mut evicted, mut changes) = (Vec::new(), vec![before]);
         while next(&self.index.lock()).is_some() {
             let evict = |index: &TaskIndex, change: &mut TaskChange| {
                 // Another thread may have evicted it meanwhile.
@@ -432,14 +404,15 @@ impl TaskStore {
                 self.remove_evicted(index, change, &eviction)?;
                 Ok(Some(eviction))
             };
-            let (eviction, (number, _)) = self.apply(evict, |index, eviction| {
+            let (eviction, change) = self.apply(evict, |index, eviction| {
                 if let Some(eviction) = eviction {
                     index.evict(eviction);
                 }
             })?;
-            last.0 = number;
+            changes.push(change);
             evicted.extend(eviction.map(|eviction| eviction.entry.id));
         }
+        changes.into_iter().try_for_each(|change| self.database.flush(change))?;
         Ok(evicted)
     }
 
@@ -456,15 +429,15 @@ impl TaskStore {
             && let Some(mut record) = self.record_at(number)?
         {
             if let Some(part) = record.output() {
-                part.pieces(OUTPUT, number).for_each(|key| change.batch.remove(key));
+                change.batch.remove(key(OUTPUT, number));
                 record.set_output(StoredBlob::gone(part.blob()));
             }
             if std::mem::take(&mut record.keeps_input) {
-                change.remove_pieces(number, &record);
+                change.remove_input(number);
             }
             match eviction.what {
-                Evicted::Bytes => change.batch.insert(record_key(number), record.to_bytes()),
-                Evicted::Entry => change.batch.remove(record_key(number)),
+                Evicted::Bytes => change.batch.insert(key(RECORD, number), record.to_bytes()),
+                Evicted::Entry => change.batch.remove(key(RECORD, number)),
             }
         }
         if eviction.what == Evicted::Entry {
@@ -477,7 +450,7 @@ impl TaskStore {
     /// [`TaskStoreError::OutputDamaged`] means that the stored bytes are damaged or missing.
     pub fn output(&self, id: &TaskId) -> Result<TaskOutput, TaskStoreError> {
         let Some((number, part)) = self.stored_output(id)? else { return Ok(TaskOutput::Gone) };
-        match part.output(&self.database, number, &self.files_directory(), id) {
+        match part.verified(&self.database, OUTPUT, number, &self.files_directory(), id) {
             // The output may have been evicted during the read.
             Err(TaskStoreError::OutputDamaged { .. }) if self.stored_output(id)?.is_none() => {
                 Ok(TaskOutput::Gone)
@@ -501,21 +474,20 @@ impl TaskStore {
 
 /// A change that is being made.
 struct TaskChange {
-    batch: Batch,
+    batch: WriteBatch,
     tally: TaskCounts,
 }
 
 impl TaskChange {
-    fn insert_pieces(&mut self, prefix: u8, number: u64, part: StoredBlob, held: &[u8]) {
-        let pieces = part.pieces(prefix, number).zip(held.chunks(blob::PIECE_BYTES));
-        pieces.for_each(|(key, piece)| self.batch.insert(key, piece));
+    /// `held` is empty for a part in a file.
+    fn insert_part(&mut self, prefix: u8, number: u64, held: &[u8]) {
+        if !held.is_empty() {
+            self.batch.insert(key(prefix, number), held);
+        }
     }
 
-    /// Removes the pieces of the task's input.
-    fn remove_pieces(&mut self, number: u64, record: &TaskRecord) {
-        for (prefix, part) in [(ASSETS, &record.arguments), (SLICE, &record.slice)] {
-            part.pieces(prefix, number).for_each(|key| self.batch.remove(key));
-        }
+    fn remove_input(&mut self, number: u64) {
+        INPUTS.into_iter().for_each(|prefix| self.batch.remove(key(prefix, number)));
     }
 }
 

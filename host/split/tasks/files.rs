@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 
 use compute_base::digest::Digest;
 use compute_base::private_file;
+use compute_base::storage::{StorageError, digest_of, if_exists};
 use compute_proof::Blob;
 
 #[derive(Clone)]
@@ -83,4 +84,14 @@ pub fn write_durably(
     to.get_ref().sync_all()?;
     private_file::sync_directory_of(path)?;
     Ok(Blob { blake3, bytes })
+}
+
+/// Fails with [`StorageError::Failed`] unless the file has the `expected` digest, if there is one.
+pub(super) fn check_file(path: &Path, expected: Option<Digest>) -> Result<(), StorageError> {
+    let found = || if_exists(fs::File::open(path).and_then(|mut file| digest_of(&mut file)));
+    if expected.is_none() || found().map_err(StorageError::at(path))? == expected {
+        return Ok(());
+    }
+    let message = "it is damaged or missing; submit its task again".to_owned();
+    Err(StorageError::Failed { path: path.to_owned(), message })
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::files::TaskDirectory;
+use super::files::{TaskDirectory, check_file};
 use super::progress::PartsProgress;
 use super::quota::PartsQuota;
 use super::store::PartsStore;
@@ -253,6 +253,13 @@ impl<W: PartsWork> TaskKind for PartsKind<W> {
         let known = self.store.task(&task.id).ok_or_else(|| AttemptError::damaged(&task.id))?;
         let bytes_max = self.store.quota.finished_bytes_max;
         let files = self.store.files(&task.id);
+        let (source, digest) = (files.source(), known.task.source);
+        match blocking(move || check_file(&source, digest)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(StorageError::Failed { .. })) => return Err(AttemptError::damaged(&task.id)),
+            Ok(Err(error)) => return Err(AttemptError::of_host("store", error.to_string())),
+            Err(error) => return Err(AttemptError::of_host("store", error.to_string())),
+        }
         let attempt = PartsAttempt { task, files, parts_ahead: self.parts_ahead, bytes_max };
         match self.work.run(known.task.request, &attempt).await {
             Ok(outcome) if outcome.bytes() <= bytes_max => Ok((outcome, ())),
@@ -291,6 +298,7 @@ impl<W: PartsWork> TaskKind for PartsKind<W> {
     fn kept_input(&self, id: &TaskId, limits: LimitsChoice) -> Result<(W::Job, Slice), RetryError> {
         let known = self.store.task(id).ok_or(RetryError::NoSuchTask(*id))?;
         let files = self.store.files(id);
+        check_file(&files.source(), known.task.source).map_err(TaskStoreError::from)?;
         let job = W::restore(id, known.task.request, &files, limits)?;
         Ok((job, Slice::from_file(files.source(), u64::MAX)?))
     }
@@ -342,6 +350,17 @@ impl<W: PartsWork> ListedKind for PartsKind<W> {
 }
 
 fn open_content<W: PartsWork>(path: &Path, blob: Blob) -> Result<ImmutableContent, HttpProblem> {
+    check_file(path, Some(blob.blake3)).map_err(|error| match error {
+        StorageError::Failed { .. } => {
+            tracing::warn!("{error}");
+            HttpProblem::new(
+                410,
+                "output_gone",
+                "this node's copy is damaged; submit the task again",
+            )
+        }
+        other => of_storage("store", &other),
+    })?;
     let file =
         File::open(path).map_err(|error| of_storage("store", &StorageError::at(path)(error)));
     let bytes = ContentLocation::File { file: file?, bytes: blob.bytes };

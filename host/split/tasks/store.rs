@@ -13,10 +13,11 @@ use serde::de::DeserializeOwned;
 use super::files::TaskDirectory;
 use super::quota::PartsQuota;
 use super::task::{PartsOutcome, PartsTask};
+use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{
-    Evicted, Retention, StagingDirectory, StorageError, WrittenFile, decode, encode, entries,
-    if_exists,
+    Evicted, NotARecord, Retention, StagingDirectory, StorageError, WrittenFile, decode, encode,
+    entries, if_exists, warn,
 };
 use compute_base::tenant::Tenant;
 use compute_slices::queue::{KEPT_INPUT_SHARE, NewTask, TaskId, TaskInfo, WaitingTask};
@@ -62,7 +63,10 @@ impl<R: Clone + Serialize + DeserializeOwned> PartsStore<R> {
             let path = entry.map_err(StorageError::at(&store.directory))?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy();
             if let Ok(id) = name.parse::<TaskId>() {
-                waiting.extend(store.read(id)?);
+                match store.read(id) {
+                    Err(damage @ StorageError::Failed { .. }) => store.move_aside(id, &damage)?,
+                    read => waiting.extend(read?),
+                }
             } else if name.starts_with(REMOVED) {
                 fs::remove_dir_all(&path).map_err(StorageError::at(&path))?;
             }
@@ -88,6 +92,13 @@ impl<R: Clone + Serialize + DeserializeOwned> PartsStore<R> {
         Ok(None)
     }
 
+    fn move_aside(&self, id: TaskId, damage: &StorageError) -> Result<(), StorageError> {
+        self.index.lock().remove(&id);
+        let aside = self.directory.join(format!("damaged-{id}"));
+        warn(format_args!("{damage}; the task {id} is lost, and moved to `{}`", aside.display()));
+        fs::rename(self.files(&id).path, &aside).map_err(StorageError::at(&aside))
+    }
+
     /// Returns the number of a new task when it is on disk, together with what `save` writes.
     pub fn accept(
         &self,
@@ -95,7 +106,7 @@ impl<R: Clone + Serialize + DeserializeOwned> PartsStore<R> {
         source: WrittenFile,
         save: impl FnOnce(&TaskDirectory) -> io::Result<R>,
     ) -> Result<u64, StorageError> {
-        let task = self.create(new, source.bytes(), |files| {
+        let task = self.create(new, source.bytes(), Some(source.digest()), |files| {
             source.rename_durably(&files.source())?;
             save(files).map_err(StorageError::at(&files.path))
         })?;
@@ -112,7 +123,7 @@ impl<R: Clone + Serialize + DeserializeOwned> PartsStore<R> {
         bytes: u64,
         write: impl FnOnce(&TaskDirectory) -> io::Result<PartsOutcome>,
     ) -> Result<(), StorageError> {
-        self.create(new, bytes, |files| {
+        self.create(new, bytes, None, |files| {
             let end = |outcome| private_file::create(&files.ending(), &encode(&outcome));
             write(files).and_then(end).map_err(StorageError::at(&files.path))?;
             Ok(request)
@@ -127,6 +138,7 @@ impl<R: Clone + Serialize + DeserializeOwned> PartsStore<R> {
         &self,
         NewTask { id, tenant, accepted_ms }: &NewTask,
         bytes: u64,
+        source: Option<Digest>,
         fill: impl FnOnce(&TaskDirectory) -> Result<R, StorageError>,
     ) -> Result<PartsTask<R>, StorageError> {
         let number = self.index.lock().next_number();
@@ -135,7 +147,8 @@ impl<R: Clone + Serialize + DeserializeOwned> PartsStore<R> {
         let write = || {
             private_file::make_directory(&files.path).map_err(StorageError::at(&files.path))?;
             let request = fill(&files)?;
-            let task = PartsTask { number, token, request, bytes, accepted_ms: *accepted_ms };
+            let task =
+                PartsTask { number, token, request, bytes, accepted_ms: *accepted_ms, source };
             let path = files.task();
             private_file::create(&path, &encode(&task)).map_err(StorageError::at(&path))?;
             Ok(task)
@@ -273,13 +286,15 @@ impl<R> PartsIndex<R> {
 }
 
 /// Reads a record; `None` if there is none.
-fn record<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
+pub(super) fn record<T: DeserializeOwned>(path: &Path) -> Result<Option<T>, StorageError> {
     let bytes = if_exists(private_file::read(path, RECORD_BYTES_MAX));
     let bytes = bytes.map_err(StorageError::at(path))?;
     let decoded = bytes.map(|bytes| decode(&bytes)).transpose();
-    decoded.map_err(|error| {
-        let cause = format!("{error}; delete its directory to do without this task");
-        StorageError::at(path)(io::Error::other(cause))
+    decoded.map_err(|error| match error {
+        NotARecord::Damaged => {
+            StorageError::Failed { path: path.into(), message: error.to_string() }
+        }
+        NotARecord::Newer(_) => StorageError::Version { path: path.into() },
     })
 }
 
@@ -331,5 +346,9 @@ mod tests {
         store.remove(&first).unwrap();
         store.remove(&first).unwrap();
         assert_eq!(open(top.path()).1.len(), 1);
+
+        fs::write(store.files(&kept).ending(), "damage").unwrap();
+        let (store, waiting) = open(top.path());
+        assert!(store.task(&kept).is_none() && store.task(&long).is_some() && waiting.len() == 1);
     }
 }

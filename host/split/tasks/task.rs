@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use compute_base::digest::Digest;
 use compute_base::storage::default_at_end;
 use compute_base::tenant::Tenant;
 use compute_proof::Blob;
@@ -23,6 +24,9 @@ pub struct PartsTask<R> {
     /// Length of the input that was sent.
     pub bytes: u64,
     pub accepted_ms: u64,
+    /// The digest of the input, which releases up to 0.5.0 did not record.
+    #[serde(deserialize_with = "default_at_end", skip_serializing_if = "Option::is_none")]
+    pub source: Option<Digest>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -94,7 +98,6 @@ pub fn bounded_notes(notes: impl IntoIterator<Item = String>) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use compute_base::digest::Digest;
     use compute_base::storage::{decode, encode};
 
     #[test]
@@ -124,7 +127,14 @@ mod tests {
             assert_eq!(encode(&outcome), released);
             assert_eq!(decode(&released), Ok(outcome));
         }
-        let task = PartsTask { number: 1, token: None, request: "webm", bytes: 2, accepted_ms: 3 };
+        let task = PartsTask {
+            number: 1,
+            token: None,
+            request: "webm",
+            bytes: 2,
+            accepted_ms: 3,
+            source: None,
+        };
         assert_eq!(encode(&task), encode(&(1_u64, None::<&str>, "webm", 2_u64, 3_u64)));
     }
 }

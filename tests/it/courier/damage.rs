@@ -47,35 +47,25 @@ fn fsck_rebuilds_a_damaged_database_with_all_receipts() {
     let (store, backup) = (carrier.store(), carrier.here.path("backup"));
     copy(&store, &backup);
     let queue = store.join("queue");
-    let length = std::fs::metadata(queue.join("db")).unwrap().len();
+    let length = std::fs::metadata(queue.join("log-1")).unwrap().len();
     let flips = (0..48)
         .step_by(size(6, 1))
         .map(|number| (format!("a bit at {number}/48"), number * length / 48 + 3, true));
     let cuts =
         [0, 1, length / 3, length / 2, length - 1].map(|at| (format!("cut at {at}"), at, false));
     for (what, at, is_flip) in flips.chain(cuts) {
-        // The journal is restored too, because a rebuild starts a new one.
         std::fs::remove_dir_all(&store).unwrap();
         copy(&backup, &store);
-        let mut bytes = std::fs::read(queue.join("db")).unwrap();
+        std::fs::remove_dir_all(queue.join("index")).unwrap();
+        let mut bytes = std::fs::read(queue.join("log-1")).unwrap();
         if is_flip {
             bytes[at as usize] ^= 4;
         } else {
             bytes.truncate(at as usize);
         }
-        std::fs::write(queue.join("db"), &bytes).unwrap();
+        std::fs::write(queue.join("log-1"), &bytes).unwrap();
         let ran = carrier.run("list --json");
-        match ran.code {
-            0 => assert_eq!(
-                ran.json().len(),
-                pending.len(),
-                "{what}: no receipt is lost without an error"
-            ),
-            code => {
-                assert!(code == 2 && ran.stderr.contains("node courier fsck"), "{what}: {ran:?}");
-                assert!(!ran.stderr.contains("panicked"), "{what}: {ran:?}");
-            }
-        }
+        assert!(ran.code == 2 && ran.stderr.contains("node courier fsck"), "{what}: {ran:?}");
         let ran = carrier.run("fsck");
         assert_eq!(ran.code, 0, "{what}: {ran:?}");
         is_complete(&carrier, &pending, &what);
@@ -84,7 +74,7 @@ fn fsck_rebuilds_a_damaged_database_with_all_receipts() {
 
 #[test]
 fn fsck_rebuilds_a_missing_database() {
-    for missing in [&["queue"][..], &["queue", "journal"]] {
+    for missing in [&["queue"][..], &["queue", "queue.end"]] {
         let (carrier, pending) = carrier();
         for name in missing {
             let path = carrier.store().join(name);

@@ -48,12 +48,21 @@ impl ArchiveCheck {
 pub struct ArchiveExtent {
     directory: PathBuf,
     end: ArchiveOffset,
+    repairs: bool,
 }
 
 impl Archive {
     /// Returns the current extent, for a check.
     pub fn extent(&self) -> ArchiveExtent {
-        ArchiveExtent { directory: self.directory.clone(), end: self.end }
+        ArchiveExtent { directory: self.directory.clone(), end: self.end, repairs: true }
+    }
+
+    /// Checks an archive that is not open, and changes nothing.
+    pub fn inspect(
+        directory: PathBuf,
+        end: ArchiveOffset,
+    ) -> Result<ArchiveCheck, CourierStoreError> {
+        ArchiveExtent { directory, end, repairs: false }.check(|| false)
     }
 }
 
@@ -114,8 +123,13 @@ impl ArchiveExtent {
             }
         }
         if number < self.end.segment && !self.is_indexed(number, &indexed)? {
-            ArchiveIndex::write(&self.directory, number, indexed)?;
-            checked.rebuilt.push(ArchiveIndex::path(&self.directory, number));
+            let path = ArchiveIndex::path(&self.directory, number);
+            if self.repairs {
+                ArchiveIndex::write(&self.directory, number, indexed)?;
+                checked.rebuilt.push(path);
+            } else {
+                checked.add(Damage { path, offset: 0, reason: "it lacks entries".to_owned() });
+            }
         }
         Ok(())
     }

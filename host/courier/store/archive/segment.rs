@@ -9,7 +9,7 @@
 //! | details         |      | a record of `AckDetails`, unless they are the default    |
 
 use std::fmt::Display;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -118,7 +118,7 @@ impl Segment {
     /// Opens the segment. [`Segment::head`] checks that the file is a segment.
     pub fn open(directory: &Path, number: u32) -> Result<Self, CourierStoreError> {
         let path = Self::path(directory, number);
-        let opened = private_file::open(&path, OpenOptions::new().read(true).write(true));
+        let opened = private_file::open_existing(&path);
         Ok(Self { file: opened.map_err(CourierStoreError::at(&path))?, path, number })
     }
 

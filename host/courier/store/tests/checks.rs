@@ -27,7 +27,7 @@ fn a_database_that_has_lost_its_latest_changes_is_not_opened() {
     std::fs::rename(&copy, path.join("queue")).unwrap();
     let Err(error) = CourierStore::open(&path) else { panic!("the store was opened") };
     assert!(
-        error.to_string().contains("has lost changes")
+        error.to_string().contains("of its log are lost")
             && error.to_string().contains("courier fsck"),
         "{error}"
     );
@@ -70,7 +70,7 @@ fn fsck_detects_a_missing_record_or_index_entry() {
         }
         store.check_records(|| false).unwrap();
         let (key, _) = store.database.prefixed(&[lost]).next().unwrap().unwrap();
-        let mut batch = Batch::default();
+        let mut batch = WriteBatch::default();
         batch.remove(key);
         store.database.apply(batch).unwrap();
         assert!(
@@ -128,9 +128,9 @@ fn a_check_during_changes_finds_only_real_losses() {
         }
         let intact: Vec<_> = (0..CHECKS).map(|_| store.check(|| false)).collect();
         // A record that sled lost silently.
-        let mut batch = Batch::default();
+        let mut batch = WriteBatch::default();
         batch.remove(keys::receipt(&ids[300]));
-        let lossy = store.database.apply(batch).map(|()| store.check(|| false).unwrap());
+        let lossy = store.database.apply(batch).map(|_| store.check(|| false).unwrap());
         is_over.store(true, Ordering::Relaxed);
         (intact, lossy.unwrap())
     });

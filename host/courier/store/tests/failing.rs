@@ -12,7 +12,7 @@ fn a_store_continues_after_a_disk_failure() {
     let new = |sender: u64| receipt(&sender.to_le_bytes(), sender, 1_000 + sender);
     let submit = |sender: u64| store.submit(staged(&store, &sender.to_le_bytes()), &new(sender));
     let failing = |change: &dyn Fn() -> bool| {
-        drop(store.database.break_sync());
+        store.database.break_sync();
         assert!(!change() && store.check_open().is_err());
         assert!(!change(), "a failed store accepts no change");
         assert!(store.reopen().unwrap() && !store.reopen().unwrap());

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use crate::base::private_file;
 use crate::proof::SliceProof;
-use crate::storage::{LogRecord, RecordIter, RecordLog};
+use crate::storage::{LogRecord, RecordIter, RecordLog, StorageError};
 
 /// Most proofs in the file. The command that finds it full moves them to the table.
 const PROOFS_MAX: u64 = 256;
@@ -63,21 +63,26 @@ pub struct RecentProofs {
     bytes: u64,
     proofs_max: u64,
     proofs: Vec<RecentProof>,
+    is_damaged: bool,
 }
 
 impl RecentProofs {
-    /// Reads the file, beside a table for `table_max` proofs. A damaged record counts as missing.
+    /// Reads the file, beside a table for `table_max` proofs.
     pub fn read(path: PathBuf, table_max: u64) -> io::Result<Self> {
         let proofs_max = PROOFS_MAX.min(table_max / SHARE_OF_TABLE);
-        let file = match private_file::open(&path, OpenOptions::new().read(true).write(true)) {
+        let file = match private_file::open_existing(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             file => Some(file?),
         };
         let (mut bytes, mut proofs) = (0, Vec::<RecentProof>::new());
+        let mut is_damaged = false;
         if let Some(file) = &file {
             bytes = file.metadata()?.len();
             for record in RecordIter::new(framing(), file.try_clone()?, 0, bytes) {
-                let LogRecord::Whole { payload, .. } = record? else { continue };
+                let LogRecord::Whole { payload, .. } = record? else {
+                    is_damaged = true;
+                    continue;
+                };
                 if let Some(last) = proofs.last_mut()
                     && let Some(name) = payload.strip_prefix(&*last.file_name_head())
                 {
@@ -87,7 +92,17 @@ impl RecentProofs {
                 }
             }
         }
-        Ok(Self { path, file, bytes, proofs_max, proofs })
+        Ok(Self { path, file, bytes, proofs_max, proofs, is_damaged })
+    }
+
+    /// Fails if a record is damaged.
+    pub fn check(&self) -> Result<(), StorageError> {
+        if !self.is_damaged {
+            return Ok(());
+        }
+        let message =
+            "a proof in it is damaged or incomplete; its slice runs again when it is sent";
+        Err(StorageError::Failed { path: self.path.clone(), message: message.to_owned() })
     }
 
     /// Returns the last proof with this name.
@@ -119,8 +134,9 @@ impl RecentProofs {
         for record in &records {
             framing().write(self.bytes + bytes.len() as u64, record, &mut bytes);
         }
-        file.write_all_at(&bytes, self.bytes)?;
-        file.sync_data()?;
+        let written = file.write_all_at(&bytes, self.bytes).and_then(|()| file.sync_data());
+        // A part of a record would look like damage.
+        written.inspect_err(|_| drop(file.set_len(self.bytes)))?;
         if is_new {
             private_file::sync_directory_of(&self.path)?;
         }
@@ -134,7 +150,7 @@ impl RecentProofs {
     pub fn remove(&mut self) -> io::Result<()> {
         std::fs::remove_file(&self.path)?;
         private_file::sync_directory_of(&self.path)?;
-        (self.file, self.bytes) = (None, 0);
+        (self.file, self.bytes, self.is_damaged) = (None, 0, false);
         self.proofs.clear();
         Ok(())
     }

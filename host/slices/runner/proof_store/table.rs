@@ -1,11 +1,13 @@
 //! The table of finished proofs, in a database. Above the limit, the tenant with the most proofs
-//! loses its oldest one. So a flood from one token evicts only proofs of that token. A damaged
-//! table, or one with proofs of a former version, is moved aside and replaced by an empty one.
+//! loses its oldest one. So a flood from one token evicts only proofs of that token. A table
+//! beyond repair, or one with proofs of a former version, is moved aside and replaced.
 
 mod logs;
+mod repair;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
@@ -15,10 +17,13 @@ use super::names::{id_in, name, tenant_in};
 use super::{MovedAside, NewProof, NewRecord, NumberedProofs, ProofRecord};
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::SliceProof;
-use crate::storage::{Batch, Database, Evicted, Retention, StorageError, decode, unused_path};
+use crate::storage::{
+    Change, Database, DatabaseFiles, Evicted, FormerLayout, Retention, StorageError, StoreHealth,
+    WriteBatch, decode, unused_path,
+};
 
-/// Version of the record formats below.
-const VERSION: u8 = 1;
+pub const FORMER: FormerLayout = FormerLayout { in_pieces: &[logs::TEXT_PREFIX], changes: None };
+
 /// `p` + name -> u64 sequence number, canonical bytes of the proof or of an agreement.
 const PROOF_PREFIX: u8 = b'p';
 /// `s` + u64 sequence number, big-endian -> name. Proofs in order of arrival.
@@ -36,6 +41,8 @@ pub struct ProofTable {
     logs_bytes_max: u64,
     /// State for the next write.
     next: Mutex<NextProof>,
+    /// The proofs with lower sequence numbers are on disk.
+    durable: AtomicU64,
 }
 
 struct NextProof {
@@ -49,9 +56,9 @@ struct NextProof {
 
 impl NextProof {
     fn read(database: &Database) -> Result<Self, StorageError> {
+        repair::after_loss(database)?;
         let last = database.prefixed(&[SEQUENCE_PREFIX]).next_back().transpose()?;
         let sequence = last.map_or(0, |(key, _)| number(&key[1..]) + 1);
-        database.set_flushed(sequence);
         Ok(Self { sequence, retention: None, tenants: HashSet::new() })
     }
 
@@ -72,22 +79,34 @@ impl ProofTable {
     /// process may have it open. Returns the path to which an unusable predecessor was moved, and
     /// what was wrong with it.
     pub fn open(path: &Path, proofs_max: u64) -> Result<(Self, Option<MovedAside>), StorageError> {
+        if !path.try_exists().map_err(StorageError::at(path))? {
+            // An operator may remove the directory to forget all proofs.
+            DatabaseFiles(path).remove()?;
+        }
         let (label, finding) = match Self::try_open(path, proofs_max) {
-            Err(StorageError::Failed { .. }) if path.exists() => ("damaged", "was damaged"),
+            Err(StorageError::Failed { .. }) => ("damaged", "was damaged"),
             Err(StorageError::FormerVersion { .. }) => ("former", "has proofs of a former version"),
             opened => return Ok((opened?, None)),
         };
         let aside = unused_path(path, label);
-        std::fs::rename(path, &aside)
-            .map_err(|cause| StorageError::Io { path: path.to_owned(), cause })?;
+        DatabaseFiles(path).rename(&aside)?;
         Ok((Self::try_open(path, proofs_max)?, Some((aside, finding))))
     }
 
     fn try_open(path: &Path, proofs_max: u64) -> Result<Self, StorageError> {
-        let database = Database::open(path, VERSION)?;
-        let next = Mutex::new(NextProof::read(&database)?);
-        let logs_bytes_max = logs::LOGS_BYTES_MAX;
-        Ok(Self { database, proofs_max: proofs_max.max(1), logs_bytes_max, next })
+        let database = Database::open(path, FORMER)?;
+        let next = NextProof::read(&database)?;
+        Ok(Self {
+            database,
+            proofs_max: proofs_max.max(1),
+            logs_bytes_max: logs::LOGS_BYTES_MAX,
+            durable: next.sequence.into(),
+            next: next.into(),
+        })
+    }
+
+    pub fn health(&self) -> StoreHealth {
+        self.database.health()
     }
 
     /// Returns the error if the store has failed and accepts no writes.
@@ -98,12 +117,13 @@ impl ProofTable {
     /// Reopens a store that has failed. Returns whether the store had failed. Afterwards it
     /// reflects what is on disk.
     pub fn reopen(&self) -> Result<bool, StorageError> {
-        let mut next = self.next.lock();
         if !self.database.has_failed() {
             return Ok(false);
         }
+        let mut next = self.next.lock();
         self.database.reopen()?;
         *next = NextProof::read(&self.database).map_err(|error| self.database.fail(error))?;
+        self.durable.store(next.sequence, Ordering::Release);
         Ok(true)
     }
 
@@ -119,10 +139,8 @@ impl ProofTable {
         id: &SliceId,
     ) -> Result<Option<ProofRecord>, StorageError> {
         let value = self.database.get(&proof_key(&name(tenant, id)))?;
-        let durable = |value: &&[u8]| {
-            value.get(..8).is_some_and(|sequence| self.database.is_flushed(number(sequence)))
-        };
-        let bytes = value.as_deref().filter(durable).and_then(|value| value.get(8..));
+        let is_durable = |value: &&[u8]| sequence_in(value) < self.durable.load(Ordering::Acquire);
+        let bytes = value.as_deref().filter(is_durable).and_then(|value| value.get(8..));
         Ok(bytes.and_then(ProofRecord::read).filter(|record| record.proof.slice_id() == id))
     }
 
@@ -140,7 +158,7 @@ impl ProofTable {
 
     fn sequence_of(&self, tenant: &Tenant, id: &SliceId) -> Result<Option<u64>, StorageError> {
         let value = self.database.get(&proof_key(&name(tenant, id)))?;
-        Ok(value.as_deref().and_then(|value| value.get(..8)).map(number))
+        Ok(value.as_deref().map(sequence_in))
     }
 
     pub fn tenants(&self) -> Result<HashSet<Tenant>, StorageError> {
@@ -204,28 +222,36 @@ impl ProofTable {
         proofs: &[P],
     ) -> Result<(), StorageError> {
         let at_once = usize::try_from(self.proofs_max).unwrap_or(usize::MAX).min(AT_ONCE);
-        // Epoch of the first batch. Later batches belong to the same or a later epoch.
-        let epoch = self.database.epoch();
-        let mut last = None;
-        for batch in proofs.chunks(at_once) {
-            last = Some(self.insert_batch(batch)?);
+        self.trim()?;
+        let applied = proofs.chunks(at_once).map(|batch| self.insert_batch(batch));
+        for (change, next_sequence) in applied.collect::<Result<Vec<_>, _>>()? {
+            self.database.flush(change)?;
+            self.durable.fetch_max(next_sequence, Ordering::Release);
         }
-        let applied = || (self.next.lock().sequence, ());
-        last.map_or(Ok(()), |last| self.database.flush(last, epoch, applied, |()| Ok(())))
+        Ok(())
     }
 
-    /// Writes the proofs and evicts what exceeds the limit, in one batch. Returns the last proof's
+    /// Evicts the proofs above a limit that was lowered, and frees their space.
+    pub fn trim(&self) -> Result<(), StorageError> {
+        if self.next.lock().retention(&self.database)?.all().entries <= self.proofs_max {
+            return Ok(());
+        }
+        self.insert_batch::<NewRecord<'_>>(&[])?;
+        self.database.shrink()
+    }
+
+    /// Writes the proofs and evicts what exceeds the limit, in one batch. Also returns the next
     /// sequence number.
     fn insert_batch<'a, P: Into<NewRecord<'a>> + Copy>(
         &self,
         proofs: &[P],
-    ) -> Result<u64, StorageError> {
+    ) -> Result<(Change, u64), StorageError> {
         let mut next = self.next.lock();
         next.retention(&self.database)?;
         // The retention stays away if the write fails.
         let mut retention = next.retention.take().unwrap_or_default();
         let mut sequence = next.sequence;
-        let mut batch = Batch::default();
+        let mut batch = WriteBatch::default();
         // Changes in the batch that the database does not show yet.
         let (mut written, mut names) = (HashMap::new(), HashMap::new());
         for new in proofs {
@@ -237,16 +263,16 @@ impl ProofTable {
             record.write(&mut value);
             let older = match written.insert(name.clone(), sequence) {
                 Some(older) => Some(older),
-                None => self.database.get(&key)?.map(|it| number(it.get(..8).unwrap_or_default())),
+                None => self.database.get(&key)?.as_deref().map(sequence_in),
             };
             if let Some(older) = older {
-                batch.remove(&sequence_key(older));
+                batch.remove(sequence_key(older));
                 batch.remove(file_name_key(older));
                 let freed = retention.remove(tenant, older, Evicted::Entry);
                 logs::remove(&mut batch, older, freed.bytes);
             }
             batch.insert(key, value);
-            batch.insert(&sequence_key(sequence), &*name);
+            batch.insert(sequence_key(sequence), &name);
             names.insert(sequence, name);
             next.tenants.insert(tenant.clone());
             if let Some(file_name) = record.file_name {
@@ -270,13 +296,13 @@ impl ProofTable {
             if let Some(name) = name {
                 batch.remove(proof_key(&name));
             }
-            batch.remove(&sequence_key(eviction.number));
+            batch.remove(sequence_key(eviction.number));
             batch.remove(file_name_key(eviction.number));
         }
-        self.database.apply(batch)?;
+        let change = self.database.apply(batch)?;
         next.sequence = sequence;
         next.retention = Some(retention);
-        Ok(sequence.saturating_sub(1))
+        Ok((change, sequence))
     }
 }
 
@@ -309,6 +335,10 @@ fn sequence_key(sequence: u64) -> [u8; 9] {
     let mut key = [SEQUENCE_PREFIX; 9];
     key[1..].copy_from_slice(&sequence.to_be_bytes());
     key
+}
+
+fn sequence_in(proof: &[u8]) -> u64 {
+    number(proof.get(..8).unwrap_or_default())
 }
 
 /// Returns 0 if `bytes` are not a number. Such a record is damaged, and counts as the oldest.

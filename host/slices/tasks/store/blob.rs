@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use super::key;
 use crate::base::private_file;
 use crate::digest::{Digest, HashThreads};
 use crate::job::{ASSETS_MAX, Asset, RunSettings, Slice, SliceError};
@@ -17,18 +18,14 @@ use crate::proof::Blob;
 use crate::queue::{TaskId, TaskStoreError};
 use crate::sandbox::WorldSettings;
 use crate::sandbox::mapped::{MAPPED_BYTES_MIN, map_private};
-use crate::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of};
+use crate::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of, if_exists};
 use crate::tasks::task::TaskOutput;
 
-/// Longest part in the database. For longer ones, the three more syncs of a file cost less than two
-/// writes of the bytes by sled: to its log, and once more later.
+/// Longest part in the database. For longer ones, the three more syncs of a file cost less than the
+/// writes of the bytes to the log and the index.
 const INLINE_BYTES_MAX: usize = 16 << 10;
 
-/// Length of a piece. sled writes pages of up to 16 values each. A page over a quarter of a segment
-/// would become a file of its own.
-pub const PIECE_BYTES: usize = 768;
-
-/// First byte of the keys of pieces, and the matching file name extension.
+/// First byte of the keys of parts, and the matching file name extension.
 pub const ASSETS: u8 = b'a';
 pub const SLICE: u8 = b'i';
 pub const OUTPUT: u8 = b'o';
@@ -79,14 +76,6 @@ impl StoredBlob {
         matches!(self.place, BlobLocation::Gone)
     }
 
-    /// Returns the keys of the part's pieces in the database.
-    pub fn pieces(&self, prefix: u8, number: u64) -> impl Iterator<Item = Vec<u8>> + use<> {
-        let bytes = if self.place == BlobLocation::Database { self.blob.bytes } else { 0 };
-        let count = u32::try_from(bytes.div_ceil(PIECE_BYTES as u64)).unwrap_or(u32::MAX);
-        (0..count)
-            .map(move |piece| [&[prefix][..], &number.to_be_bytes(), &piece.to_be_bytes()].concat())
-    }
-
     /// Reads and verifies bytes that are in the database.
     fn read(
         &self,
@@ -95,11 +84,7 @@ impl StoredBlob {
         number: u64,
         id: &TaskId,
     ) -> Result<Vec<u8>, TaskStoreError> {
-        let mut bytes = Vec::new();
-        for key in self.pieces(prefix, number) {
-            let piece = database.get(&key)?.ok_or(TaskStoreError::TaskDamaged { id: *id })?;
-            bytes.extend_from_slice(&piece);
-        }
+        let bytes = database.get(&key(prefix, number))?.unwrap_or_default().to_vec();
         let is_whole =
             bytes.len() as u64 == self.blob.bytes && Digest::of(&bytes) == self.blob.blake3;
         if is_whole { Ok(bytes) } else { Err(TaskStoreError::TaskDamaged { id: *id }) }
@@ -120,7 +105,8 @@ impl StoredBlob {
             return decode_copied(&bytes, limits).ok_or(damaged);
         }
         let path = path(files, id, ASSETS);
-        read_arguments(&path, self.blob, limits).map_err(TaskStoreError::at(&path))?.ok_or(damaged)
+        let read = if_exists(read_arguments(&path, self.blob, limits));
+        read.map_err(TaskStoreError::at(&path))?.flatten().ok_or(damaged)
     }
 
     /// Returns the bytes as a slice. A file is read and verified when the slice is opened.
@@ -136,6 +122,9 @@ impl StoredBlob {
         }
         match Slice::from_file(path(files, id, SLICE), self.blob.bytes) {
             Ok(slice) => Ok(slice.expecting(self.blob.blake3)),
+            Err(SliceError::Open { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => {
+                Err(TaskStoreError::TaskDamaged { id: *id })
+            }
             Err(SliceError::Open { path, cause } | SliceError::Read { path, cause }) => {
                 Err(StorageError::File { path, cause }.into())
             }
@@ -147,23 +136,23 @@ impl StoredBlob {
         }
     }
 
-    /// Returns the bytes as an output. A file is read once for verification, and is not loaded into
-    /// memory.
-    pub fn output(
+    /// Returns the verified bytes. A file is read once for that, and is not loaded into memory.
+    pub fn verified(
         &self,
         database: &Database,
+        prefix: u8,
         number: u64,
         files: &Path,
         id: &TaskId,
     ) -> Result<TaskOutput, TaskStoreError> {
         let damaged = |path: &Path| TaskStoreError::OutputDamaged { path: path.to_owned() };
         match self.place {
-            BlobLocation::Database => match self.read(database, OUTPUT, number, id) {
+            BlobLocation::Database => match self.read(database, prefix, number, id) {
                 Err(TaskStoreError::TaskDamaged { .. }) => Err(damaged(database.path())),
                 bytes => Ok(TaskOutput::Held(bytes?)),
             },
             BlobLocation::File => {
-                let path = path(files, id, OUTPUT);
+                let path = path(files, id, prefix);
                 let at = TaskStoreError::at(&path);
                 let mut file = match private_file::open(&path, OpenOptions::new().read(true)) {
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {

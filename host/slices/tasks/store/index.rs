@@ -3,8 +3,8 @@
 use std::collections::{HashMap, HashSet};
 use std::path::Path;
 
-use super::record::{TaskCounts, TaskRecord, TasksState};
-use super::{CHANGES, RECORD, TALLY};
+use super::record::{TaskCounts, TaskRecord};
+use super::{RECORD, TALLY, number_in};
 use crate::job::{SliceId, Tenant};
 use crate::queue::{TaskId, TaskStoreError, WaitingTask};
 use crate::storage::{Database, Evicted, Eviction, NotARecord, Retention, StorageError, decode};
@@ -12,7 +12,7 @@ use crate::tasks::task::TaskOutcome;
 
 #[derive(Default)]
 pub struct TaskIndex {
-    pub state: TasksState,
+    pub tally: TaskCounts,
     pub numbers: HashMap<TaskId, u64>,
     pub retention: Retention<Tenant, EndedTask>,
     /// The last task that ended with each run.
@@ -45,8 +45,8 @@ impl TaskIndex {
         database: &Database,
         directory: &Path,
     ) -> Result<(Self, Vec<WaitingTask>), TaskStoreError> {
-        let state = read_state(database, directory)?.unwrap_or_default();
-        let mut index = Self { state, ..Self::default() };
+        let tally = database.get(TALLY)?.map(|bytes| read(directory, &bytes)).transpose()?;
+        let mut index = Self { tally: tally.unwrap_or_default(), ..Self::default() };
         let waiting = index.read_records(database, directory)?;
         Ok((index, waiting))
     }
@@ -58,10 +58,6 @@ impl TaskIndex {
         directory: &Path,
     ) -> Result<(), TaskStoreError> {
         let (index, _) = Self::read(database, directory)?;
-        if index.state.changes < database.flushed() {
-            return Err(damaged(directory, "it has lost changes that were on disk"));
-        }
-        database.set_flushed(index.state.changes);
         *self = Self { withdrawn: std::mem::take(&mut self.withdrawn), ..index };
         Ok(())
     }
@@ -72,14 +68,9 @@ impl TaskIndex {
         directory: &Path,
     ) -> Result<Vec<WaitingTask>, TaskStoreError> {
         let mut waiting = Vec::new();
-        for pair in database.prefixed(&[RECORD]) {
-            let (key, bytes) = pair?;
-            let record: TaskRecord = read(directory, &bytes)?;
-            let number =
-                key.get(1..).and_then(|number| Some(u64::from_be_bytes(number.try_into().ok()?)));
-            let (number, task) = number
-                .zip(record.task())
-                .ok_or_else(|| damaged(directory, "a record is invalid"))?;
+        for numbered in records(database, directory) {
+            let (number, record) = numbered?;
+            let task = record.task().ok_or_else(|| damaged(directory, "a record is invalid"))?;
             self.numbers.insert(task.id, number);
             match &record.ended {
                 Some(ended) => {
@@ -96,7 +87,7 @@ impl TaskIndex {
                 }
             }
         }
-        let TaskCounts { waiting: all_waiting, finished, .. } = self.state.tally;
+        let TaskCounts { waiting: all_waiting, finished, .. } = self.tally;
         if (waiting.len() as u64, self.retention.all().entries) == (all_waiting, finished) {
             Ok(waiting)
         } else {
@@ -134,15 +125,16 @@ impl TaskIndex {
     }
 }
 
-/// Reads the state. Returns `None` for an empty database. A database from before the journal
-/// existed has no count of its changes.
-pub fn read_state(
+/// Returns the records of all tasks, with their numbers.
+pub fn records(
     database: &Database,
     directory: &Path,
-) -> Result<Option<TasksState>, TaskStoreError> {
-    let Some(tally) = database.get(TALLY)? else { return Ok(None) };
-    let changes = database.get(CHANGES)?.map_or(Ok(0), |bytes| read(directory, &bytes))?;
-    Ok(Some(TasksState { changes, tally: read(directory, &tally)? }))
+) -> impl Iterator<Item = Result<(u64, TaskRecord), TaskStoreError>> {
+    database.prefixed(&[RECORD]).map(|pair| {
+        let (key, bytes) = pair?;
+        let number = number_in(&key).ok_or_else(|| damaged(directory, "a key is invalid"))?;
+        Ok((number, read(directory, &bytes)?))
+    })
 }
 
 pub fn read<T: serde::de::DeserializeOwned>(

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::blob::StoredBlob;
+use super::blob::{ASSETS, OUTPUT, SLICE, StoredBlob};
 use crate::base::time::millis;
 use crate::job::{OWNERS_MAX, OwnerName, Placement, Policy, Reuse, RunOptions, Tenant};
 use crate::limits::Limits;
 use crate::queue::TaskId;
 use crate::sandbox::{Outcome, Priority};
-use crate::storage::{JournalState, default_at_end, encode, encode_as};
+use crate::storage::{default_at_end, encode, encode_as};
 use crate::tasks::task::{Task, TaskOutcome, TaskWorkload};
 
 /// Counts of records, to detect missing ones.
@@ -24,20 +24,6 @@ pub struct TaskCounts {
     /// Current number of tasks that have not ended, and of ended tasks that are still stored.
     pub waiting: u64,
     pub finished: u64,
-}
-
-/// State of the database. The journal contains it, too.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TasksState {
-    /// Total number of changes.
-    pub changes: u64,
-    pub tally: TaskCounts,
-}
-
-impl JournalState for TasksState {
-    fn changes(&self) -> u64 {
-        self.changes
-    }
 }
 
 /// Version of a record with a file name.
@@ -64,7 +50,7 @@ fn packed(options: &RunOptions) -> u8 {
 /// A task. Names are stored as text.
 #[derive(Serialize, Deserialize)]
 pub struct TaskRecord {
-    id: TaskId,
+    pub id: TaskId,
     token: Option<String>,
     slice_id: Option<String>,
     workload: TaskWorkload,
@@ -168,6 +154,14 @@ impl TaskRecord {
     pub fn held_bytes(&self) -> u64 {
         let output = self.output().map_or(0, |output| output.stored_bytes());
         output + if self.keeps_input { self.input_bytes() } else { 0 }
+    }
+
+    /// Returns the parts that are stored, each with the first byte of its key.
+    pub fn parts(&self) -> impl Iterator<Item = (u8, StoredBlob)> + use<> {
+        let has_input = self.ended.is_none() || self.keeps_input;
+        let input = has_input.then_some([(ASSETS, self.arguments), (SLICE, self.slice)]);
+        let output = self.output().filter(|part| !part.is_gone()).map(|part| (OUTPUT, part));
+        input.into_iter().flatten().chain(output)
     }
 
     /// Returns the guest's output, if the task is done.

@@ -220,35 +220,12 @@ fn files_of_a_dead_process_are_removed() {
     assert_eq!(read(&store.content(&task(1).id).unwrap().1).unwrap(), bytes(20_000));
 }
 
-#[test]
-fn a_half_created_database_is_created_again() {
-    let here = tempfile::tempdir().unwrap();
-    let making = here.path().join("queue.making");
-    std::fs::create_dir(&making).unwrap();
-    std::fs::write(making.join("db"), b"a part of one").unwrap();
-    accept(&open(here.path()).store, &task(1), b"slice");
-    assert!(!making.exists());
-    assert_eq!(open(here.path()).waiting.len(), 1);
-}
-
-/// sled 0.34.7 would treat the file as the latest snapshot, and report corruption.
-#[test]
-fn a_kill_while_the_database_opens_changes_nothing() {
-    let here = tempfile::tempdir().unwrap();
-    accept(&open(here.path()).store, &task(1), b"slice");
-    let half = here.path().join("queue/snap.FFFFFFFFFFFFFFFF.generating");
-    std::fs::write(&half, b"a part of a snapshot").unwrap();
-    assert_eq!(open(here.path()).waiting.len(), 1);
-    assert!(!half.exists());
-}
-
 /// Changes the database without the store.
-fn tamper(directory: &Path, change: impl FnOnce(&Database, &mut Batch)) {
-    let database = Database::open(&directory.join("queue"), VERSION).unwrap();
-    let mut batch = Batch::default();
+fn tamper(directory: &Path, change: impl FnOnce(&Database, &mut WriteBatch)) {
+    let database = Database::open(&directory.join("queue"), FORMER).unwrap();
+    let mut batch = WriteBatch::default();
     change(&database, &mut batch);
-    database.apply(batch).unwrap();
-    database.flush(0, database.epoch(), || (1, ()), |()| Ok(())).unwrap();
+    database.flush(database.apply(batch).unwrap()).unwrap();
 }
 
 #[test]
@@ -256,20 +233,22 @@ fn a_damaged_store_is_not_replaced() {
     let here = tempfile::tempdir().unwrap();
     accept(&open(here.path()).store, &task(1), &bytes(20_000));
     accept(&open(here.path()).store, &task(2), &bytes(100));
-    let record = |database: &Database| database.get(&record_key(1)).unwrap().unwrap().to_vec();
+    let record = |database: &Database| database.get(&key(RECORD, 1)).unwrap().unwrap().to_vec();
     let mut kept = Vec::new();
     tamper(here.path(), |database, batch| {
         kept = record(database);
         let mut flipped = kept.clone();
         flipped[40] ^= 1;
-        batch.insert(record_key(1), flipped);
+        batch.insert(key(RECORD, 1), flipped);
     });
     assert!(refused(here.path()).contains("a record is damaged"));
-    tamper(here.path(), |_, batch| batch.remove(record_key(1)));
+    tamper(here.path(), |_, batch| batch.remove(key(RECORD, 1)));
     assert!(refused(here.path()).contains("records are missing"));
-    tamper(here.path(), |_, batch| batch.insert(record_key(1), kept));
+    tamper(here.path(), |_, batch| batch.insert(key(RECORD, 1), kept));
     assert_eq!(open(here.path()).waiting.len(), 2, "nothing was done to it");
     std::fs::rename(here.path().join("queue"), here.path().join("elsewhere")).unwrap();
+    assert!(refused(here.path()).contains("its log is missing"));
+    std::fs::remove_file(here.path().join("queue.end")).unwrap();
     assert!(refused(here.path()).contains("its database is empty"));
 }
 
@@ -302,35 +281,6 @@ fn changed_input_bytes_are_not_run() {
     let (_, slice) = store.content(&task(2).id).unwrap();
     assert!(matches!(read(&slice), Err(SliceError::Changed { .. })));
     assert!(matches!(store.content(&task(3).id), Err(TaskStoreError::TaskDamaged { .. })));
-    assert!(matches!(
-        store.content(&task(4).id),
-        Err(TaskStoreError::Storage(StorageError::File { .. }))
-    ));
-}
-
-/// sled would write a page that is too long to a file of its own, and sync each.
-#[test]
-fn long_values_stay_in_the_pages_of_the_database() {
-    let here = tempfile::tempdir().unwrap();
-    let store = open(here.path()).store;
-    std::thread::scope(|scope| {
-        for thread in 0..10 {
-            let store = &store;
-            scope.spawn(move || {
-                (0..10).for_each(|number| {
-                    accept(store, &task(thread * 10 + number), &bytes(16 << 10));
-                });
-            });
-        }
-    });
-    let failed = TaskOutcome::failed("x", &"x".repeat(TaskOutcome::MESSAGE_BYTES_MAX));
-    (0..50).for_each(|number| drop(store.finish(&task(number).id, &failed, None).unwrap()));
-    let output = bytes(16 << 10);
-    (50..60).for_each(|number| {
-        drop(store.finish(&task(number).id, &outputs::done_with(&output), Some(&output)).unwrap())
-    });
-    let blobs = std::fs::read_dir(here.path().join("queue/blobs")).map_or(0, Iterator::count);
-    assert_eq!(blobs, 0);
-    drop(store);
-    assert_eq!(open(here.path()).waiting.len(), 40);
+    assert!(matches!(store.content(&task(4).id), Err(TaskStoreError::TaskDamaged { .. })));
+    assert_eq!(TaskStore::inspect(here.path()).unwrap().len(), 4);
 }

@@ -6,20 +6,16 @@ use std::collections::HashMap;
 
 use super::number;
 use crate::sandbox::Outcome;
-use crate::storage::{Batch, Database, StorageError};
+use crate::storage::{Database, StorageError, WriteBatch};
 
 /// `l` + u64 sequence number of the proof -> u64 length of its log.
-const LENGTH_PREFIX: u8 = b'l';
-/// `t` + u64 sequence number, u8 -> a piece of the log.
-const TEXT_PREFIX: u8 = b't';
-
-/// Length of a piece: sled writes pages of up to 16 values, and makes a file of a long page.
-const PIECE_BYTES: usize = 768;
+pub const LENGTH_PREFIX: u8 = b'l';
+/// `t` + u64 sequence number -> the log.
+pub const TEXT_PREFIX: u8 = b't';
 
 /// Longest stored log of a guest that did not end as `done`. Proofs of all tokens are written
 /// together, so a longer one would delay those of others.
 pub const LOG_BYTES_MAX: usize = 16 << 10;
-const _: () = assert!(LOG_BYTES_MAX / PIECE_BYTES < u8::MAX as usize);
 
 /// Longest stored log of another guest. It is short, so that logs of successes displace few of
 /// failures.
@@ -39,32 +35,24 @@ pub fn stored_part(outcome: Outcome, log: &[u8]) -> Cow<'_, [u8]> {
     [note.as_bytes(), end].concat().into()
 }
 
-pub fn insert(batch: &mut Batch, sequence: u64, log: &[u8]) {
+pub fn insert(batch: &mut WriteBatch, sequence: u64, log: &[u8]) {
     if !log.is_empty() {
-        batch.insert(length_key(sequence), &(log.len() as u64).to_be_bytes());
-        for (key, piece) in piece_keys(sequence, log.len() as u64).zip(log.chunks(PIECE_BYTES)) {
-            batch.insert(key, piece);
-        }
+        batch.insert(key(LENGTH_PREFIX, sequence), (log.len() as u64).to_be_bytes());
+        batch.insert(key(TEXT_PREFIX, sequence), log);
     }
 }
 
 /// Removes a log of `bytes` bytes.
-pub fn remove(batch: &mut Batch, sequence: u64, bytes: u64) {
+pub fn remove(batch: &mut WriteBatch, sequence: u64, bytes: u64) {
     if bytes > 0 {
-        batch.remove(length_key(sequence));
-        piece_keys(sequence, bytes).for_each(|key| batch.remove(key));
+        batch.remove(key(LENGTH_PREFIX, sequence));
+        batch.remove(key(TEXT_PREFIX, sequence));
     }
 }
 
 /// Returns the log of a proof; an empty one if none is stored, or if it was evicted meanwhile.
 pub fn read(database: &Database, sequence: u64) -> Result<Vec<u8>, StorageError> {
-    let Some(length) = database.get(&length_key(sequence))? else { return Ok(Vec::new()) };
-    let mut log = Vec::new();
-    for key in piece_keys(sequence, number(&length).min(LOG_BYTES_MAX as u64)) {
-        let Some(piece) = database.get(&key)? else { return Ok(Vec::new()) };
-        log.extend_from_slice(&piece);
-    }
-    Ok(log)
+    Ok(database.get(&key(TEXT_PREFIX, sequence))?.unwrap_or_default().to_vec())
 }
 
 /// Reads the length of each log, by the sequence number of its proof.
@@ -73,13 +61,8 @@ pub fn lengths(database: &Database) -> Result<HashMap<u64, u64>, StorageError> {
     pairs.map(|pair| pair.map(|(key, length)| (number(&key[1..]), number(&length)))).collect()
 }
 
-fn length_key(sequence: u64) -> Vec<u8> {
-    [&[LENGTH_PREFIX][..], &sequence.to_be_bytes()].concat()
-}
-
-fn piece_keys(sequence: u64, bytes: u64) -> impl Iterator<Item = Vec<u8>> {
-    let pieces = bytes.div_ceil(PIECE_BYTES as u64) as u8;
-    (0..pieces).map(move |piece| [&[TEXT_PREFIX][..], &sequence.to_be_bytes(), &[piece]].concat())
+fn key(prefix: u8, sequence: u64) -> Vec<u8> {
+    [&[prefix][..], &sequence.to_be_bytes()].concat()
 }
 
 #[cfg(test)]

@@ -25,13 +25,12 @@ fn an_unflushed_proof_counts_as_missing() {
 fn keys_of_the_owners_proofs_are_plain_ids() {
     let (directory, id) = (tempfile::tempdir().unwrap(), "slice".parse::<SliceId>().unwrap());
     let (path, former) = (directory.path().join("proofs"), proof(&id, b"former"));
-    let mut batch = Batch::default();
+    let mut batch = WriteBatch::default();
     batch.insert(b"pslice", [&0_u64.to_be_bytes()[..], &former.to_bytes()].concat());
     batch.insert(b"s\0\0\0\0\0\0\0\0", b"slice");
-    batch.insert(b"c", &1_u64.to_be_bytes());
-    let database = Database::open(&path, VERSION).unwrap();
-    database.apply(batch).unwrap();
-    database.flush(0, database.epoch(), || (1, ()), |()| Ok(())).unwrap();
+    batch.insert(b"c", 1_u64.to_be_bytes());
+    let database = Database::open(&path, FORMER).unwrap();
+    database.flush(database.apply(batch).unwrap()).unwrap();
     drop(database);
 
     let (store, token) = (ProofTable::open(&path, 2).unwrap().0, "a".parse::<Tenant>().unwrap());
@@ -57,7 +56,7 @@ fn a_reopened_store_accepts_proofs_again() {
     let insert = |at: usize| store.insert(&[(&Tenant::OWNER, &proofs[at])]);
     let kept = |at: usize| store.proof(&Tenant::OWNER, proofs[at].slice_id()).unwrap().is_some();
     insert(0).unwrap();
-    drop(store.database.break_sync());
+    store.database.break_sync();
     insert(1).unwrap_err();
     insert(2).unwrap_err();
     assert!(kept(0) && !kept(1) && store.check().is_err());
@@ -145,16 +144,35 @@ fn a_flood_evicts_only_its_tenants_proofs() {
 }
 
 #[test]
-fn a_store_of_a_former_version_is_moved_aside() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("proofs");
-    drop(Database::open(&path, VERSION - 1).unwrap());
-    let (table, moved_aside) = ProofTable::open(&path, 10).unwrap();
-    let (aside, finding) = moved_aside.unwrap();
-    assert_eq!(aside, directory.path().join("proofs.former-1"));
-    assert!(finding.contains("former version") && aside.exists());
-    drop(table);
-    assert!(ProofTable::open(&path, 10).unwrap().1.is_none());
+fn a_lost_record_costs_one_proof_and_leaves_nothing_of_it() {
+    let proofs = ["a", "b", "c", "new"].map(|id| proof(&id.parse().unwrap(), b""));
+    let mut counts = HashSet::new();
+    for at in (0..).step_by(45) {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("proofs");
+        let store = ProofTable::open(&path, 10).unwrap().0;
+        for proof in &proofs[..3] {
+            store.insert(&[NewProof { log: b"secret", ..(&Tenant::OWNER, proof).into() }]).unwrap();
+        }
+        store.database.shrink().unwrap();
+        drop(store);
+        let mut log = std::fs::read(path.join("log-2")).unwrap();
+        let Some(byte) = log.get_mut(at) else { break };
+        *byte ^= 1;
+        std::fs::write(path.join("log-2"), log).unwrap();
+        std::fs::remove_dir_all(path.join("index")).unwrap();
+
+        let store = ProofTable::open(&path, 10).unwrap().0;
+        store.insert(&[(&Tenant::OWNER, &proofs[3])]).unwrap();
+        assert_eq!(store.log(&Tenant::OWNER, &proofs[3]).unwrap(), b"", "byte {at}");
+        let count = store.database.prefixed(&[PROOF_PREFIX]).count();
+        assert_eq!(
+            (newest(&store, &Tenant::OWNER, 9).len(), store.names().count()),
+            (count, count)
+        );
+        counts.insert(count);
+    }
+    assert_eq!(counts, [3, 4].into());
 }
 
 #[test]
@@ -178,7 +196,7 @@ fn a_log_is_stored_and_evicted_with_its_proof() {
     insert(&store, &Tenant::OWNER, &proofs[0], &[b'x'; 2_000]);
     insert(&store, &Tenant::OWNER, &proofs[0], b"a shorter log replaces it");
     insert(&store, &token, &proofs[1], &[b'y'; 1_000]);
-    assert_eq!(keys(&store), [2, 3]);
+    assert_eq!(keys(&store), [2, 2]);
     store.logs_bytes_max = 1_500;
     insert(&store, &token, &proofs[2], &[b'z'; 1_000]);
     let lengths = |store: &ProofTable| {

@@ -1,78 +1,30 @@
-//! Tests of lost log tails, and of disks that fail for a while.
+//! Tests of lost batches, and of disks that fail for a while.
 
 use super::*;
 
-/// Copies the files of a database.
-fn copy(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap().map(Result::unwrap) {
-        let to = to.join(entry.file_name());
-        if entry.path().is_dir() {
-            copy(&entry.path(), &to)
-        } else {
-            assert!(std::fs::copy(entry.path(), to).is_ok())
-        }
-    }
-}
-
 #[test]
-fn a_queue_that_lost_its_last_changes_does_not_open() {
-    let here = tempfile::tempdir().unwrap();
-    let (directory, before) = (here.path().join("accepted"), here.path().join("before"));
-    accept(&open(&directory).store, &task(1), b"slice");
-    copy(&directory.join("queue"), &before);
-    accept(&open(&directory).store, &task(2), b"slice");
-    let after = here.path().join("after");
-    std::fs::rename(directory.join("queue"), &after).unwrap();
-    copy(&before, &directory.join("queue"));
-    assert!(refused(&directory).contains("has lost changes"));
-    std::fs::remove_dir_all(directory.join("queue")).unwrap();
-    assert!(refused(&directory).contains("its database is empty"));
-    std::fs::remove_dir_all(directory.join("queue")).unwrap();
-    copy(&after, &directory.join("queue"));
-    assert_eq!(open(&directory).waiting.len(), 2);
-}
+fn a_lost_batch_changes_at_most_one_task() {
+    let mut changed = HashSet::new();
+    for at in (0..).step_by(150) {
+        let here = tempfile::tempdir().unwrap();
+        let all = |store: &TaskStore| [0, 1, 2, 3].map(|it| store.task(&task(it).id).unwrap());
+        let store = open(here.path()).store;
+        (0..4).for_each(|number| accept(&store, &task(number), b"slice"));
+        store.finish(&task(1).id, &done("a"), Some(b"")).unwrap();
+        let before = all(&store);
+        drop(store);
+        let mut log = std::fs::read(here.path().join("queue/log-1")).unwrap();
+        let Some(byte) = log.get_mut(at) else { break };
+        *byte ^= 1;
+        std::fs::write(here.path().join("queue/log-1"), log).unwrap();
+        std::fs::remove_dir_all(here.path().join("queue/index")).unwrap();
 
-/// For every length of the lost tail, the reported tasks exist or the store reports the loss.
-#[test]
-fn each_truncated_copy_of_a_queue_is_detected() {
-    let here = tempfile::tempdir().unwrap();
-    let directory = here.path().join("accepted");
-    {
-        let store = open(&directory).store;
-        for number in 0..40 {
-            accept(&store, &task(number), &bytes(usize::from(number) * 100));
-        }
-        for number in (0..40).step_by(3) {
-            store.finish(&task(number).id, &done("a"), None).unwrap();
-        }
+        accept(&open(here.path()).store, &task(9), b"");
+        let store = open(here.path()).store;
+        changed.insert(before.iter().zip(&all(&store)).filter(|(was, is)| was != is).count());
+        assert_eq!(read(&store.content(&task(9).id).unwrap().1).unwrap(), b"", "byte {at}");
     }
-    let log = directory.join("queue/db");
-    let whole = std::fs::read(&log).unwrap();
-    let end = whole.iter().rposition(|byte| *byte != 0).unwrap() + 1;
-    for part in 1..=15 {
-        let copied = here.path().join(format!("copy-{part}"));
-        copy(&directory, &copied);
-        let file = std::fs::OpenOptions::new().write(true).open(copied.join("queue/db")).unwrap();
-        file.set_len((end * part / 16) as u64).unwrap();
-        assert!(TaskStore::open(&copied, QUOTA).is_err(), "{part} of 16");
-    }
-    assert_eq!(open(&directory).waiting.len(), 26, "the whole log is intact");
-}
-
-/// A store from before the journal existed: without a journal, and without a count of changes.
-#[test]
-fn a_queue_without_a_journal_gets_one() {
-    let here = tempfile::tempdir().unwrap();
-    accept(&open(here.path()).store, &task(1), b"slice");
-    tamper(here.path(), |_, batch| batch.remove(CHANGES));
-    std::fs::remove_file(here.path().join("journal")).unwrap();
-    let opened = open(here.path());
-    assert_eq!(opened.waiting.len(), 1);
-    accept(&opened.store, &task(2), b"slice");
-    drop(opened);
-    assert_eq!(open(here.path()).waiting.len(), 2);
-    assert!(here.path().join("journal").exists());
+    assert_eq!(changed, [0, 1].into());
 }
 
 #[test]

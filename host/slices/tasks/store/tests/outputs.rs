@@ -50,7 +50,7 @@ fn known(store: &TaskStore, count: u8) -> Vec<u8> {
     (0..count).filter(|number| store.task(&task(*number).id).unwrap().is_some()).collect()
 }
 
-/// Returns the number of outputs on disk: pieces in the database, and files.
+/// Returns the number of outputs on disk: values in the database, and files.
 fn on_disk(store: &TaskStore) -> (usize, usize) {
     let files = blob::files_in(&store.files_directory()).unwrap();
     (store.database.prefixed(&[OUTPUT]).count(), files.filter(|(_, what)| *what == OUTPUT).count())
@@ -75,7 +75,7 @@ fn outputs_are_unchanged_after_a_restart() {
         assert_eq!(known.ending, Some(done_with(&bytes(size))));
     }
     assert_eq!(store.output_bytes(), sizes.iter().sum::<usize>() as u64);
-    assert_eq!(on_disk(&store), (1 + 1 + 2 + 22, 2), "an empty one takes nothing");
+    assert_eq!(on_disk(&store), (4, 2), "an empty one takes nothing");
 }
 
 #[test]
@@ -86,11 +86,11 @@ fn an_evicted_output_leaves_the_task_known() {
     end(&store, "modest", 1, &bytes(20_000));
     end(&store, "greedy", 2, &bytes(10_000));
     end(&store, "greedy", 3, &bytes(50_000));
-    assert_eq!((kept(&store, 4), on_disk(&store)), (vec![0, 1, 2, 3], (14 + 14, 2)));
+    assert_eq!((kept(&store, 4), on_disk(&store)), (vec![0, 1, 2, 3], (2, 2)));
     end(&store, "greedy", 4, &bytes(40_000));
     let is_left = |store: &TaskStore| {
         assert_eq!((kept(store, 5), known(store, 5)), (vec![0, 1, 4], vec![0, 1, 2, 3, 4]));
-        assert_eq!((store.output_bytes(), on_disk(store)), (70_000, (14, 2)));
+        assert_eq!((store.output_bytes(), on_disk(store)), (70_000, (1, 2)));
         assert_eq!(
             store.task(&task(3).id).unwrap().unwrap().ending,
             Some(done_with(&bytes(50_000)))
@@ -114,7 +114,7 @@ fn an_evicted_task_loses_its_output() {
             (known(store, 10), kept(store, 10)),
             (vec![0, 5, 6, 7, 8, 9], vec![0, 5, 6, 7, 8, 9])
         );
-        assert_eq!((store.output_bytes(), on_disk(store)), (63_000, (14 + 2 + 2, 3)));
+        assert_eq!((store.output_bytes(), on_disk(store)), (63_000, (3, 3)));
     };
     is_left(&store);
     drop(store);
@@ -130,10 +130,7 @@ fn an_output_above_the_quota_is_not_stored() {
     let not_at_hand = task(2);
     accept(&store, &not_at_hand, b"slice");
     store.finish(&not_at_hand.id, &done_with(b"what it was"), None).unwrap();
-    assert_eq!(
-        (kept(&store, 3), on_disk(&store), store.output_bytes()),
-        (vec![0], (14, 0), 10_000)
-    );
+    assert_eq!((kept(&store, 3), on_disk(&store), store.output_bytes()), (vec![0], (1, 0), 10_000));
 }
 
 #[test]
@@ -215,10 +212,10 @@ fn a_damaged_output_is_an_error() {
     std::fs::write(file(2), bytes(20_001)).unwrap();
     std::fs::remove_file(file(3)).unwrap();
     tamper(here.path(), |database, batch| {
-        let pieces: Vec<_> = database.prefixed(&[OUTPUT]).map(|piece| piece.unwrap()).collect();
-        assert_eq!(pieces.len(), 9);
-        batch.remove(pieces[1].0.clone());
-        batch.insert(pieces[4].0.clone(), pieces[4].1.iter().rev().copied().collect::<Vec<u8>>());
+        let held: Vec<_> = database.prefixed(&[OUTPUT]).map(Result::unwrap).collect();
+        assert_eq!(held.len(), 3);
+        batch.remove(&held[0].0);
+        batch.insert(&held[1].0, held[1].1.iter().rev().copied().collect::<Vec<u8>>());
     });
     let store = open_with(here.path(), QueueLimits { finished_max: 100, ..QUOTA });
     let damaged = |number: u8| match store.output(&task(number).id) {

@@ -1,0 +1,133 @@
+//! The opening of a database: log and index are read, and a whole one replaces a damaged one.
+
+use std::io;
+use std::path::Path;
+
+use super::batch::WriteBatch;
+use super::end::{EndFile, LogEnd};
+use super::files::DatabaseFiles;
+use super::index::{IndexRecords, KEYS_END, SledIndex};
+use super::log::{BatchLog, LogSurvey, NewLog, remove_leftovers};
+use super::of_store;
+use crate::private_file;
+use crate::storage::health::DiskWatch;
+use crate::storage::{StorageError, warn};
+
+/// The key of the description of a loss that the store has not accepted yet.
+pub const LOSS_KEY: &[u8] = b"\0loss";
+
+pub struct Recovered {
+    pub log: BatchLog,
+    pub end: EndFile,
+    pub index: SledIndex,
+    pub was_rebuilt: bool,
+}
+
+impl Recovered {
+    pub fn from_disk(path: &Path) -> Result<Self, StorageError> {
+        let io = of_store(path);
+        let confirmed = LogEnd::read(path).map_err(io)?;
+        let log = BatchLog::open(path, confirmed, true).map_err(io)?;
+        let log = log.map(|log| surveyed(path, log)).transpose().map_err(io)?;
+        if log.as_ref().is_some_and(|(_, survey)| survey.is_newer) {
+            return Err(StorageError::Version { path: path.to_owned() });
+        }
+        let is_last = |end: &LogEnd| {
+            let is_behind =
+                |log: &BatchLog| log.generation > end.generation || log.bytes > end.bytes;
+            !log.as_ref().is_some_and(|(log, _)| is_behind(log))
+        };
+        let index = confirmed
+            .filter(is_last)
+            .and_then(|end| Some((SledIndex::open(path, end.contents).ok()?, end.generation)));
+
+        let (log, index, was_rebuilt) = match (log, index) {
+            (Some((log, survey)), Some((index, _))) if !survey.is_damaged() => (log, index, false),
+            (_, Some((mut index, generation))) => {
+                let log = log_of(path, generation + 1, &mut index).map_err(io)?;
+                let path = path.display();
+                warn(format_args!("rebuilt the damaged log of `{path}` from its index, in full"));
+                (log, index, true)
+            }
+            (Some((log, survey)), None) => {
+                let (log, index) = rebuild(path, log, survey).map_err(io)?;
+                (log, index, true)
+            }
+            (None, None) => return Err(DatabaseFiles(path).without_log()),
+        };
+        let mut end = EndFile::open(path).map_err(io)?;
+        if was_rebuilt {
+            end.write(log.end(index.contents())).map_err(io)?;
+        }
+        remove_leftovers(path, log.generation).map_err(io)?;
+        Ok(Self { log, end, index, was_rebuilt })
+    }
+}
+
+/// Reads a log, and cuts off what a crash has torn. A failed read changes nothing.
+fn surveyed(path: &Path, mut log: BatchLog) -> io::Result<(BatchLog, LogSurvey)> {
+    if log.bytes <= log.synced {
+        // An unreadable sector is damage, which a whole index repairs.
+        let unread = LogSurvey { confirmed: log.synced, ..LogSurvey::default() };
+        let survey = log.read(|_| Ok(())).unwrap_or(unread);
+        return Ok((log, survey));
+    }
+    private_file::sync_and_evict(&log.file)?;
+    private_file::sync_directory(path)?;
+    let survey = log.read(|_| Ok(()))?;
+    if !survey.is_damaged() && !survey.is_newer {
+        if survey.whole < log.bytes {
+            log.file.set_len(survey.whole)?;
+            log.file.sync_data()?;
+        }
+        (log.bytes, log.synced) = (survey.whole, survey.whole);
+    }
+    Ok((log, survey))
+}
+
+/// Builds a new index. If the log is damaged, a new one has the remaining records and the loss.
+fn rebuild(path: &Path, log: BatchLog, first: LogSurvey) -> io::Result<(BatchLog, SledIndex)> {
+    let mut index = SledIndex::create(path)?;
+    let LogSurvey { whole, lost, .. } = log.read(|batch| index.apply(batch))?;
+    if lost == 0 && whole == log.bytes {
+        return Ok((log, index));
+    }
+    if (whole, lost) != (first.whole, first.lost) {
+        return Err(io::Error::other("two readings of its log differ; check the disk"));
+    }
+    let damaged = BatchLog::path(path, log.generation);
+    let kept = damaged.with_extension("damaged");
+    std::fs::copy(&damaged, &kept)?;
+    let loss = format!(
+        "{lost} bytes of its log are lost, the first at byte {whole} (see the copy `{}`)",
+        kept.display()
+    );
+    let mut batch = WriteBatch::default();
+    batch.insert(LOSS_KEY, loss);
+    index.apply(&batch)?;
+    Ok((log_of(path, log.generation + 1, &mut index)?, index))
+}
+
+/// Replaces a whole index by a new one with the same records.
+pub fn rebuild_again(
+    path: &Path,
+    log: &BatchLog,
+    index: &mut SledIndex,
+    watch: &DiskWatch,
+) -> io::Result<()> {
+    watch.during(|| index.close());
+    let mut new = watch.during(|| SledIndex::create(path))?;
+    log.read(|batch| watch.during(|| new.apply(batch)))?;
+    new.confirm(index.contents())?;
+    *index = new;
+    Ok(())
+}
+
+fn log_of(path: &Path, generation: u64, index: &mut SledIndex) -> io::Result<BatchLog> {
+    let watch = DiskWatch::default();
+    // A full disk must raise no doubt about the only whole copy.
+    let write = |all: IndexRecords| Ok(NewLog::write(path, generation, all, &watch));
+    let new = index.scan(&[][..]..KEYS_END, write)??;
+    index.confirm(new.contents)?;
+    new.install()
+}

@@ -1,0 +1,110 @@
+//! `node backup` and `node fsck`.
+
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use serde_json::json;
+
+use super::{ExitStatus, print_error, print_notice, print_one};
+use crate::base::time::millis;
+use crate::interface::figures::{bytes, counted};
+use crate::node::DataDir;
+use crate::storage::RequiredFile;
+
+#[derive(clap::Args)]
+pub struct BackupArgs {
+    /// A new or empty directory
+    #[arg(value_name = "DIR")]
+    directory: PathBuf,
+    /// Print JSON instead
+    #[arg(long)]
+    json: bool,
+}
+
+pub const BACKUP_EXAMPLES: &str = "\
+Examples:
+  node backup /backups/monday
+  node --data-dir /backups/monday serve    # the copy is a data directory
+
+The copy has the node's secret key, and all that the node had acknowledged before this command.
+Exit codes: 0 the copy is whole, 1 `node fsck` finds problems in it, 2 an error.";
+
+#[derive(clap::Args)]
+pub struct FsckArgs {
+    /// Rebuild what is damaged, as far as possible; the node must not be running
+    #[arg(long)]
+    repair: bool,
+    /// Let the node start anew without its lost `key`, `ledger` or `config`; may be repeated
+    #[arg(long, value_name = "WHAT", value_parser = parse_file)]
+    forget: Vec<RequiredFile>,
+    /// Print JSON instead
+    #[arg(long)]
+    json: bool,
+}
+
+pub const FSCK_EXAMPLES: &str = "\
+Examples:
+  node fsck                    # changes nothing, and also works beside a running node
+  node fsck --repair
+  node fsck --forget ledger
+
+Exit codes: 0 all stores are whole, 1 there are problems, 2 an error.";
+
+fn parse_file(name: &str) -> Result<RequiredFile, &'static str> {
+    let file = RequiredFile::ALL.into_iter().find(|file| file.name() == name);
+    file.ok_or("expected `key`, `ledger` or `config`")
+}
+
+pub fn backup(args: &BackupArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    check_used(data_dir)?;
+    let to = args.directory.display();
+    let copied =
+        data_dir.back_up(&args.directory).with_context(|| format!("cannot back up to `{to}`"))?;
+    for file in &copied.omitted {
+        let why = "it is missing, or its path in the config is not below the data directory";
+        print_error("warning", &format_args!("`{}` is not copied: {why}", file.display()));
+    }
+    let problems = DataDir::new(&args.directory).check_stores();
+    let object = json!({
+        "directory": to.to_string(),
+        "files": copied.files,
+        "bytes": copied.bytes,
+        "paused_ms": millis(copied.paused),
+        "problems": problems,
+    });
+    let (files, bytes) = (counted(copied.files, "file"), bytes(copied.bytes));
+    print_one(args.json, &object, &format!("copied {files} ({bytes}) to `{to}`"))?;
+    Ok(report(&problems))
+}
+
+pub fn fsck(args: &FsckArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+    check_used(data_dir)?;
+    args.forget.iter().try_for_each(|file| file.forget(&data_dir.state()))?;
+    let (mut repairs, mut problems) = (Vec::new(), Vec::new());
+    if args.repair {
+        let locked =
+            data_dir.try_lock()?.context("--repair needs the stores; stop the node first")?;
+        (repairs, problems) = locked.repair(print_notice)?;
+        repairs.iter().for_each(|repair| print_error("note", repair));
+    }
+    problems.extend(data_dir.check_stores());
+    problems.sort();
+    problems.dedup();
+    let status = report(&problems);
+    let found = counted(problems.len() as u64, "problem");
+    let line = format!("checked the stores of `{}`: {found}", data_dir.path().display());
+    print_one(args.json, &json!({ "problems": problems, "repairs": repairs }), &line)?;
+    Ok(status)
+}
+
+fn check_used(data_dir: &DataDir) -> anyhow::Result<()> {
+    let path = data_dir.path().display();
+    let is_used = data_dir.state().try_exists().with_context(|| format!("cannot read `{path}`"))?;
+    ensure!(is_used, "`{path}` has no `state` of a node; name its directory with --data-dir");
+    Ok(())
+}
+
+fn report(problems: &[String]) -> ExitStatus {
+    problems.iter().for_each(|problem| print_error("problem", problem));
+    if problems.is_empty() { ExitStatus::Done } else { ExitStatus::No }
+}
