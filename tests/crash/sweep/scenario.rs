@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::Command;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use serde_json::json;
@@ -32,6 +34,7 @@ pub struct Scenario {
     template: Workplace,
     buyer: String,
     admin: String,
+    trials: AtomicU64,
     _destination: TestNode,
 }
 
@@ -86,7 +89,7 @@ impl Scenario {
         Ran::of(unpack).output();
         fs::write(courier.join("peers"), peers).unwrap();
         template.file("parcel", "a bundle");
-        Self { template, buyer, admin, _destination: destination }
+        Self { template, buyer, admin, trials: AtomicU64::new(0), _destination: destination }
     }
 
     pub fn play(&self, disk: &FaultyDisk) -> Played<'_> {
@@ -113,8 +116,10 @@ impl Scenario {
             });
             task
         });
+        // All trials share the destination, where equal names would be versions of one file.
+        let send = format!("courier send parcel --name {}", self.trials.fetch_add(1, Relaxed));
         let printed = |line| Some(here.run(line)).filter(|ran| ran.code == 0).map(|ran| ran.stdout);
-        let receipt = node.until(|_| printed("courier send parcel")).trim_end().to_owned();
+        let receipt = node.until(|_| printed(send.as_str())).trim_end().to_owned();
         node.until(|_| {
             here.run("courier flush --retry-for 0s");
             printed("courier list --acked --json").filter(|list| list.contains(&receipt))
