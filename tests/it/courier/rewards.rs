@@ -36,7 +36,9 @@ fn old_credit_is_imported_once_and_new_credit_is_paid() {
     };
     ["a", "b"].into_iter().for_each(|bundle| deliver(bundle, "shop"));
     // No release has a ledger, and the courier's store has the format of the releases.
-    std::fs::remove_file(carrier.state().join("ledger")).unwrap();
+    for file in ["ledger", "required/ledger"] {
+        std::fs::remove_file(carrier.state().join(file)).unwrap();
+    }
     open_account(&carrier, "0.15");
 
     deliver("c", "shop");
