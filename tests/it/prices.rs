@@ -263,7 +263,8 @@ fn an_offer_that_cannot_be_saved_is_an_error() {
     let ran = price(&here, "offer 5");
     let error = "error: cannot save the price board to `node-data/state/lock/board.journal`: ";
     assert!(ran.code == 2 && ran.stdout.is_empty() && ran.stderr.contains(error), "{ran:?}");
-    assert!(ran.stderr.starts_with("warning: the price board starts empty: "), "{ran:?}");
+    assert!(ran.stderr.contains("warning: the price board starts empty: "), "{ran:?}");
+    assert!(ran.stderr.contains("board.journal` may be lost: "), "{ran:?}");
     assert!(here.path("node-data/state/lock").is_file());
 }
 

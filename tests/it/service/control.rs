@@ -142,6 +142,8 @@ fn the_running_node_signs_with_a_rotated_key_at_once() {
     refused.is_error("this node already has the key");
     // The running node signs only with the key in its file; if they differ, it refuses to rotate.
     std::fs::rename(here.path("node-data/state/node.key"), here.path("moved.key")).unwrap();
+    by_node(here.run("key rotate")).is_error("this node had a key");
+    std::fs::copy(here.path("backup.key"), here.path("node-data/state/node.key")).unwrap();
     let replaced = by_node(here.run("key rotate"));
     assert!(
         replaced.code == 2

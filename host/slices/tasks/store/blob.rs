@@ -18,7 +18,7 @@ use crate::proof::Blob;
 use crate::queue::{TaskId, TaskStoreError};
 use crate::sandbox::WorldSettings;
 use crate::sandbox::mapped::{MAPPED_BYTES_MIN, map_private};
-use crate::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of, if_exists};
+use crate::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of};
 use crate::tasks::task::TaskOutput;
 
 /// Longest part in the database. For longer ones, the three more syncs of a file cost less than the
@@ -105,8 +105,7 @@ impl StoredBlob {
             return decode_copied(&bytes, limits).ok_or(damaged);
         }
         let path = path(files, id, ASSETS);
-        let read = if_exists(read_arguments(&path, self.blob, limits));
-        read.map_err(TaskStoreError::at(&path))?.flatten().ok_or(damaged)
+        read_arguments(&path, self.blob, limits).map_err(TaskStoreError::at(&path))?.ok_or(damaged)
     }
 
     /// Returns the bytes as a slice. A file is read and verified when the slice is opened.
@@ -122,9 +121,6 @@ impl StoredBlob {
         }
         match Slice::from_file(path(files, id, SLICE), self.blob.bytes) {
             Ok(slice) => Ok(slice.expecting(self.blob.blake3)),
-            Err(SliceError::Open { cause, .. }) if cause.kind() == io::ErrorKind::NotFound => {
-                Err(TaskStoreError::TaskDamaged { id: *id })
-            }
             Err(SliceError::Open { path, cause } | SliceError::Read { path, cause }) => {
                 Err(StorageError::File { path, cause }.into())
             }
