@@ -328,7 +328,7 @@ impl Config {
         within("courier", "pending_bytes_max", courier.pending_bytes_max, i64_max)?;
         within("courier", "received_max", courier.received_max, i64_max)?;
         within("courier", "received_bytes_max", courier.received_bytes_max, i64_max)?;
-        within("courier", "expires_ms", courier.expires_ms, i64_max)?;
+        within("courier", "expires_ms", courier.expires_ms.unwrap_or(1), i64_max)?;
         within("courier", "concurrency", courier.concurrency, Settings::CONCURRENCY_MAX)?;
         within("courier", "timeout_ms", courier.timeout_ms, i64_max)
     }

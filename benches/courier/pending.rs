@@ -96,6 +96,7 @@ fn make(store: &Path, receipts: u64) {
                         last_error: None,
                         name: None,
                         version: None,
+                        increment: None,
                     };
                     store.submit(bundle, &receipt).unwrap();
                 }

@@ -40,6 +40,7 @@ fn the_commented_file_shows_the_defaults() {
                 destination: "bob".parse().ok(),
                 listen: "0.0.0.0:7701".parse().ok(),
                 inbox: Some("inbox".into()),
+                expires_ms: Some(604_800_000),
                 ..Settings::default()
             },
             cluster: ClusterConfig {

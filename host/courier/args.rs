@@ -32,6 +32,9 @@ pub enum CourierCommand {
     // A running node that knows no versions must refuse the request, and not ignore its `file`.
     #[serde(rename = "SendFile", alias = "Send")]
     Send(Box<SendArguments>),
+    /// The request that precedes the increments of a folder.
+    #[command(skip)]
+    BeginFolder { name: BundleName, to: KeyName, expires: Option<Duration> },
     /// Write a received bundle to a directory, under the name of its file or folder
     Save {
         /// The id that `courier list --received` shows; its first digits are enough
@@ -97,6 +100,8 @@ pub enum CourierCommand {
         #[arg(required = true)]
         ids: Vec<IdPrefix>,
     },
+    /// Free the space of old received bundles, and of old files in the inbox's .kept
+    Prune(PruneArguments),
     /// Write pending bundles to a directory on a removable medium
     Export {
         /// An existing directory, such as that of a USB stick
@@ -140,7 +145,7 @@ pub struct SendArguments {
     #[arg(long, value_name = "PEER")]
     pub to: Option<KeyName>,
     /// How long to try to deliver them, such as 12h or 7d [default: `courier.expires_ms` in the
-    /// config]
+    /// config, or else a year]
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub expires: Option<Duration>,
     /// Name under which the peer gets a single file or folder [default: its own name]
@@ -150,6 +155,18 @@ pub struct SendArguments {
     #[arg(long, value_name = "PATTERN")]
     #[serde(skip)]
     pub exclude: Vec<String>,
+    /// Send only what has changed in each folder, and merge that into the peer's copy
+    #[arg(long, conflicts_with = "on")]
+    #[serde(skip)]
+    pub incremental: bool,
+    /// Also delete the peer's copies of files that the folder no longer has
+    #[arg(long, requires = "incremental")]
+    #[serde(skip)]
+    pub delete: bool,
+    /// Continue the folder of this name, although it was sent from another path
+    #[arg(long, requires = "incremental")]
+    #[serde(skip)]
+    pub merge: bool,
     /// Deliver a file even if the peer has got it as the newest version
     #[arg(long)]
     #[serde(skip)]
@@ -168,11 +185,31 @@ pub struct SendArguments {
     pub file: SentFile,
 }
 
+#[derive(Args, Serialize, Deserialize)]
+pub struct PruneArguments {
+    /// Only what has arrived or was replaced at least this long ago, such as 30d
+    #[arg(long, value_name = "TIME", value_parser = duration)]
+    pub older_than: Duration,
+    /// Only what came from this peer
+    #[arg(long)]
+    pub peer: Option<KeyName>,
+    /// Print what would be removed, and remove nothing
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Also remove the former versions of files that increments have changed, such as a shorter log
+    #[arg(long)]
+    pub versions: bool,
+    /// Also remove files of which the inbox has no other copy
+    #[arg(long)]
+    pub force: bool,
+}
+
 const COURIER_EXAMPLES: &str = "\
 Examples:
   node courier invite anna                       # on bob's node: print an invitation
   node courier peer add bob INVITATION --default
   node courier send Documents                    # print the id of the receipt
+  node courier send Photos --incremental         # only what has changed
   node courier send --files *.txt                # send any number of files
   node courier send site --exclude '*.log'       # leave out entries of a folder
   node courier send bundle.bin alice --to bob    # name another sender
@@ -180,6 +217,7 @@ Examples:
   node courier list --dead                       # list dead bundles, and why
   node courier list --received                   # list received bundles
   node courier save 3f9a Documents               # save one under its name
+  node courier prune --older-than 30d            # free the space of old ones
   node courier rewards                           # show the earned credit
 
 Exit codes: 0 all forwarded, 1 some remain or are dead, 2 an error, 130 interrupted (nothing is

@@ -10,12 +10,11 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 
 use super::circuit_breaker::{BreakerFailure, CircuitBreaker, FailureScope};
-use super::forward::{
-    BundleContent, ForwardError, ForwardOutcome, Forwarder, OutboundBundle, SignedReply,
-};
+use super::forward::{BundleContent, ForwardError, ForwardOutcome, Forwarder, OutboundBundle};
+use super::replies::ReplyObjection;
 use super::sealed::{SEALED_NAME, SealedHeader};
 use super::store::{BreakerRecord, FailedAttempt, VerifiedReply};
-use super::wire::{Acknowledgement, BundleVersion, Delivery, Receipt, ReceiptId, SignedRefusal};
+use super::wire::{Delivery, Receipt, ReceiptId, SignedRefusal};
 use super::{Courier, CourierError, Peer, backoff};
 use crate::base::blocking::blocking;
 use crate::base::time::{millis, timestamp};
@@ -23,6 +22,12 @@ use crate::key::{PublicKey, Signature};
 
 /// Bundles up to this size are read into memory before the attempt. Larger ones are streamed.
 const IN_MEMORY_BYTES_MAX: u64 = 64 << 10;
+
+/// Wait after a failure that only an owner can end.
+const OWNER_RETRY: Duration = Duration::from_secs(60 * 60);
+
+const REFUSED_INCREMENT: &str = "; if you drop the receipt, the next `send` packs its files again, \
+    within this node's `courier.bundle_bytes_max` and --exclude";
 
 pub struct EndedAttempt {
     pub outcome: AttemptOutcome,
@@ -90,9 +95,15 @@ impl AttemptFailure {
         }
     }
 
-    fn invalid(peer: &Peer, reason: &str) -> Self {
-        let error = format!("`{}` sent no valid acknowledgement: {reason}", peer.name);
-        Self { is_invalid_acknowledgement: true, ..Self::of_destination(error) }
+    fn of_reply(peer: &Peer, objection: &ReplyObjection) -> Self {
+        let failure = Self::of_destination(format!("`{}` {objection}", peer.name));
+        match objection {
+            ReplyObjection::Invalid(_) => Self { is_invalid_acknowledgement: true, ..failure },
+            ReplyObjection::Early => Self { scope: FailureScope::Receipt, ..failure },
+            ReplyObjection::EarlierRelease | ReplyObjection::Diverged => {
+                Self { scope: FailureScope::Receipt, retry_after: Some(OWNER_RETRY), ..failure }
+            }
+        }
     }
 
     fn of(error: ForwardError, sent: &Delivery, now_ms: u64) -> Self {
@@ -183,8 +194,11 @@ impl Courier {
             Ok(ForwardOutcome::Exported) => {
                 return Ok(EndedAttempt { outcome: AttemptOutcome::Exported, took });
             }
-            Ok(ForwardOutcome::Acknowledged(reply)) => verify(&reply, &delivery, version.as_ref())
-                .map_err(|reason| AttemptFailure::invalid(&to, &reason)),
+            Ok(ForwardOutcome::Acknowledged(reply)) => {
+                let (courier, receipt) = (self.clone(), receipt.clone());
+                let judge = move || courier.judge(&receipt, &delivery, version.as_ref(), &reply);
+                blocking(judge).await??.map_err(|it| AttemptFailure::of_reply(&to, &it))
+            }
             Err(failure) => Err(failure),
         };
         let outcome = match acknowledged {
@@ -246,7 +260,18 @@ impl Courier {
                 let error = format!("{error}; the file was moved to `{}`", aside.display());
                 Ok(Err(AttemptFailure::of_receipt(error)))
             }
-            sent => Ok(sent.map_err(|error| AttemptFailure::of(error, delivery, self.now_ms()))),
+            Err(ForwardError::Refused { code: Some(code), .. })
+                if code == "malformed" && receipt.increment.is_some() =>
+            {
+                Ok(Err(AttemptFailure::of_reply(to, &ReplyObjection::EarlierRelease)))
+            }
+            sent => Ok(sent.map_err(|error| {
+                let mut failure = AttemptFailure::of(error, delivery, self.now_ms());
+                if failure.is_permanent && receipt.increment.is_some() {
+                    failure.error += REFUSED_INCREMENT;
+                }
+                failure
+            })),
         }
     }
 
@@ -386,29 +411,4 @@ fn effect_of(signed: &[u8], sent: &Delivery) -> RefusalEffect {
         SignedRefusal::EXPIRED => RefusalEffect::Expired,
         _ => RefusalEffect::Final,
     }
-}
-
-/// Checks that a reply matches what was sent, and is signed by the pinned key, which `sent` names.
-pub fn verify(
-    reply: &SignedReply,
-    sent: &Delivery,
-    version: Option<&BundleVersion>,
-) -> Result<VerifiedReply, String> {
-    let acknowledgement = Acknowledgement::from_bytes(&reply.acknowledgement)
-        .map_err(|error| format!("in its reply, {error}"))?;
-    if acknowledgement.delivery().destination != sent.destination {
-        return Err("its reply is signed with a key that is not the pinned one".to_owned());
-    }
-    if !acknowledgement.answers(sent) {
-        return Err("its reply acknowledges a different delivery".to_owned());
-    }
-    let (Some(version), Some(confirmation)) = (version, &reply.confirmation) else {
-        return Ok(acknowledgement.into());
-    };
-    let newest = version.read_confirmation(confirmation, sent)?;
-    Ok(VerifiedReply {
-        acknowledgement,
-        newest: Some(newest),
-        is_as_stated: newest == version.newest,
-    })
 }

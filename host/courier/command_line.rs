@@ -9,17 +9,22 @@ mod remote;
 mod show;
 mod rows;
 mod screen;
+mod catalogs;
+mod report;
 mod send;
 mod save;
 
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, bail};
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_interface::terminal::{ExitStatus, interrupted, print, print_one};
 use indicatif::HumanCount;
 use serde_json::json;
+use tokio::runtime::Runtime;
 use tokio::sync::Notify;
 
 use self::save::{SaveOptions, save};
@@ -215,6 +220,17 @@ fn fsck(session: &mut CourierSession<'_>) -> anyhow::Result<ExitStatus> {
     };
     print(show::fsck(&report, session.json).as_bytes())?;
     Ok(if report.is_intact() { ExitStatus::Done } else { ExitStatus::No })
+}
+
+/// Returns a flag that a signal sets, for work outside of the runtime.
+fn watch_signals(runtime: &Runtime) -> Arc<AtomicBool> {
+    let is_interrupted = Arc::new(AtomicBool::new(false));
+    let flag = is_interrupted.clone();
+    runtime.spawn(async move {
+        interrupted().await;
+        flag.store(true, Ordering::Relaxed);
+    });
+    is_interrupted
 }
 
 /// Formats a number for a summary.

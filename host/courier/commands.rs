@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::task::block_in_place;
 
 use self::list::{LIST_PAGE, ListFilter, list};
 use super::args::{AckCommand, CourierCommand, SendArguments};
@@ -18,10 +19,11 @@ use super::events::{
     CourierEvent, SendStatus, acknowledged, received_bundle, report_notices, rewards,
 };
 use super::find::{FindError, MatchedItem, find, find_if};
+use super::prune::prune;
 use super::send::{BundleUpload, SentBundle};
-use super::store::{FsckReport, SubmitResult};
-use super::wire::{IdPrefix, ReceiptId, ReceiptState, Sender};
-use super::{Courier, FlushMode, removable_media};
+use super::store::{FsckReport, ReceivedFolder, StoredIncrement, SubmitResult};
+use super::wire::{IdPrefix, Receipt, ReceiptId, ReceiptState, Sender};
+use super::{Courier, FlushMode, Summary, removable_media};
 use crate::base::binary::Binary;
 use crate::base::blocking::blocking;
 use crate::base::time::millis;
@@ -53,7 +55,16 @@ pub async fn execute(
             reply(receive_bundle(upload.with_file(file), bundle).await?);
         }
         CourierCommand::Onward { id, to } => relay(courier, id, to, reply).await?,
-        CourierCommand::Save { id, .. } => reply(find_received(courier, id)?),
+        CourierCommand::BeginFolder { name, to, expires } => {
+            let key = courier.peer_for(Some(&to)).map_err(anyhow::Error::msg)?.public_key;
+            let folder = block_in_place(|| courier.begin_folder(&name, key, expires.map(millis)))?;
+            reply(CourierEvent::FolderBegun { folder });
+        }
+        CourierCommand::Save { id, .. } => find_received(courier, id, reply)?,
+        CourierCommand::Prune(arguments) => {
+            let pruned = block_in_place(|| prune(courier, arguments, reply));
+            pruned.map_err(|error| anyhow!("{error:#}"))?;
+        }
         CourierCommand::Flush { retry_for } => {
             flush(courier, retry_for, reply, interrupted).await?;
         }
@@ -124,14 +135,33 @@ async fn relay(
     Ok(())
 }
 
-fn find_received(courier: &Courier, id: IdPrefix) -> anyhow::Result<CourierEvent> {
+/// Replies with a stored bundle, and before an increment with the others of its folder.
+fn find_received(
+    courier: &Courier,
+    id: IdPrefix,
+    mut reply: impl FnMut(CourierEvent),
+) -> anyhow::Result<()> {
     let is_stored = |item: &MatchedItem| match item {
         MatchedItem::Received(.., received) => received.is_stored,
         MatchedItem::Receipt(_) | MatchedItem::Acknowledged(_) => false,
     };
     match find_if(courier, &id, is_stored)? {
         Some(MatchedItem::Received(carrier, id, received)) => {
-            Ok(CourierEvent::Received(received_bundle(courier, carrier, id, received)?))
+            if let Some(folder) = ReceivedFolder::of(&carrier, &received) {
+                if let Some((inbox, peer)) =
+                    courier.inbox.as_ref().zip(courier.peers().of_key(&carrier))
+                {
+                    let path = std::path::absolute(inbox.path.join(peer.name.as_str()))?;
+                    reply(CourierEvent::InboxOfPeer { path: path.into() });
+                }
+                for StoredIncrement { span, bundle, is_pruned, .. } in
+                    courier.held_increments(&folder)?
+                {
+                    reply(CourierEvent::Increment { id: span.last, bundle, is_pruned });
+                }
+            }
+            reply(CourierEvent::Received(received_bundle(courier, carrier, id, received)?));
+            Ok(())
         }
         _ => Err(not_received(&id)),
     }
@@ -156,7 +186,7 @@ async fn flush(
     let on_event = |event| reply(CourierEvent::Flush(event));
     let summary = courier.flush(forwarder, mode, route, on_event, interrupted).await?;
     report_notices(courier, &mut reply)?;
-    reply(CourierEvent::Flushed(summary));
+    reply(CourierEvent::Flushed(Summary { superseded: courier.count_superseded()?, ..summary }));
     Ok(())
 }
 
@@ -176,10 +206,9 @@ fn remove(courier: &Courier, id: IdPrefix) -> anyhow::Result<ReceiptId> {
     let item = find_if(courier, &id, is_removable)?.ok_or(FindError::NoSuchReceipt(id))?;
     let id = item.id();
     match item {
-        MatchedItem::Received(carrier, ..) => courier.quotas.release(&carrier, || {
-            let removed = courier.store.drop_received(&carrier, &id)?;
-            Ok(removed.map(|received| received.bundle.bytes))
-        })?,
+        MatchedItem::Received(carrier, ..) => {
+            courier.quotas.drop_received(&courier.store, &carrier, &id)?
+        }
         MatchedItem::Receipt(receipt) => courier.withdraw(&receipt)?,
         MatchedItem::Acknowledged(_) => {}
     }
@@ -226,14 +255,14 @@ async fn receive_bundle(
 
 impl From<SentBundle> for CourierEvent {
     fn from(sent: SentBundle) -> Self {
-        let SentBundle { id, bytes, sender, to, submitted, replaces } = sent;
+        let SentBundle { id, bytes, sender, to, submitted, replaces, repeats_folder } = sent;
         let was = match submitted {
             SubmitResult::New => SendStatus::New,
             SubmitResult::Known(receipt) if receipt.state == ReceiptState::Dead => SendStatus::Dead,
             SubmitResult::Known(_) => SendStatus::Pending,
             SubmitResult::Credited(_) => SendStatus::Acknowledged,
         };
-        Self::Sent { id, bytes, was, sender, to, replaces }
+        Self::Sent { id, bytes, was, sender, to, replaces, repeats_folder }
     }
 }
 
@@ -244,8 +273,13 @@ pub fn retry(
     reply: &mut impl FnMut(CourierEvent),
 ) -> anyhow::Result<()> {
     let now_ms = courier.now_ms();
-    let expires_ms = now_ms.saturating_add(courier.settings().expires_ms);
-    let mut revive = |id: &ReceiptId| -> anyhow::Result<()> {
+    let mut revive = |receipt: &Receipt| -> anyhow::Result<()> {
+        let (id, settings) = (&receipt.id, courier.settings());
+        // Only its lifetime tells the owner's receipt from a token's.
+        let expires_ms = now_ms.saturating_add(
+            (receipt.expires_ms.saturating_sub(receipt.created_ms))
+                .clamp(settings.token_expires_ms(), settings.owner_expires_ms()),
+        );
         if let Some(receipt) = courier.store.revive(id, now_ms, expires_ms)? {
             reply(CourierEvent::Revived { id: *id, expires_ms: receipt.expires_ms });
         }
@@ -253,8 +287,8 @@ pub fn retry(
     };
     for prefix in ids {
         match find_if(courier, prefix, |found| matches!(found, MatchedItem::Receipt(_)))? {
-            Some(found) => revive(&found.id())?,
-            None => return Err(FindError::NoSuchReceipt(prefix.clone()).into()),
+            Some(MatchedItem::Receipt(receipt)) => revive(&receipt)?,
+            _ => return Err(FindError::NoSuchReceipt(prefix.clone()).into()),
         }
     }
     if all_dead {
@@ -265,7 +299,7 @@ pub fn retry(
             if dead.is_empty() {
                 break;
             }
-            dead.iter().try_for_each(|receipt| revive(&receipt.id))?;
+            dead.iter().try_for_each(&mut revive)?;
         }
     }
     courier.new_work.send_replace(());

@@ -1,8 +1,12 @@
 //! Replies of the courier to a command. They are the same for the command line, as text or JSON,
 //! and over the running node's socket.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
+use compute_folders::SentFolder;
+use indicatif::HumanCount;
 use serde::{Deserialize, Serialize};
 
 use super::store::{
@@ -28,7 +32,35 @@ pub enum CourierEvent {
         /// Receipt of the same bundle that waited for a destination, and is removed.
         #[serde(skip_serializing_if = "Option::is_none")]
         replaces: Option<ReceiptId>,
+        /// True if a folder is sent whole that was sent before.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        repeats_folder: bool,
     },
+    FolderBegun {
+        folder: SentFolder,
+    },
+    /// A stored increment of the folder that is being saved.
+    Increment {
+        id: u64,
+        bundle: Blob,
+        is_pruned: bool,
+    },
+    /// The directory in which that folder has copies of pruned content.
+    InboxOfPeer {
+        path: OsString,
+    },
+    PrunedBundle {
+        id: ReceiptId,
+        bytes: u64,
+        name: Option<BundleName>,
+    },
+    /// Files of one directory in `.kept`.
+    PrunedFiles {
+        path: String,
+        files: u64,
+        bytes: u64,
+    },
+    Pruned(PruneTotals),
     Flush(FlushEvent),
     Flushed(Summary),
     Receipt(Receipt),
@@ -121,10 +153,33 @@ pub struct ReceivedBundle {
     pub name: Option<BundleName>,
     /// False if a later version of the file has arrived from the same carrier.
     pub is_newest: bool,
+    #[serde(default)]
+    pub is_increment: bool,
     pub attributes: FileAttributes,
     /// Reason why a bundle that is meant for the inbox is not there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inbox_problem: Option<String>,
+}
+
+impl ReceivedBundle {
+    /// Returns its mark in lists. Later increments need an earlier one, and do not supersede it.
+    pub const fn mark(&self) -> Option<&'static str> {
+        match (self.is_increment, self.is_newest) {
+            (true, _) => Some("increment"),
+            (false, false) => Some("superseded"),
+            (false, true) => None,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PruneTotals {
+    pub bundles: u64,
+    pub files: u64,
+    pub bytes: u64,
+    /// The old bundles and files that stay.
+    pub only_copy_bytes: u64,
+    pub dry_run: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -207,6 +262,7 @@ pub(super) fn received_bundle(
         is_stored,
         name,
         is_newest,
+        is_increment: received.increment.is_some(),
         attributes,
         inbox_problem: courier.inbox_problem(&carrier, &id)?,
     })
@@ -219,8 +275,13 @@ pub(super) fn report_notices(
 ) -> Result<(), CourierStoreError> {
     let peers = courier.peers();
     let peer = |key| peers.of_key(&key).map_or(key.short(), |peer| peer.name.to_string());
+    let mut unpublished: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for notice in courier.take_notices()? {
         reply(match notice {
+            DeliveryNotice::Unpublished { destination, name } => {
+                unpublished.entry(peer(destination)).or_default().push(name);
+                continue;
+            }
             DeliveryNotice::Unconfirmed { destination } => CourierEvent::Warning {
                 what: format!(
                     "`{}` has the bytes, but has not confirmed names, order, times and modes, so \
@@ -238,7 +299,26 @@ pub(super) fn report_notices(
             },
         });
     }
+    for (peer, names) in unpublished {
+        let what = format!(
+            "`{peer}` has stored {}, but its inbox is not up to date; there, `node courier list \
+            --received` has the reason, and `node courier prune` frees space",
+            listed(&names)
+        );
+        reply(CourierEvent::Warning { what });
+    }
     Ok(())
+}
+
+/// Names the first files, and counts the others.
+pub fn listed(paths: &[impl AsRef<Path>]) -> String {
+    const NAMED_MAX: usize = 5;
+    let named = paths.iter().take(NAMED_MAX).map(|path| format!("`{}`", path.as_ref().display()));
+    let named = named.collect::<Vec<_>>().join(", ");
+    match paths.len().saturating_sub(NAMED_MAX) {
+        0 => named,
+        more => format!("{named} and {} more", HumanCount(more as u64)),
+    }
 }
 
 pub(super) fn peer_line(courier: &Courier, peer: &Peer) -> PeerLine {

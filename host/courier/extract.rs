@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, ensure};
+use compute_folders::attributes::create_file;
 use tempfile::TempDir;
 
 use crate::base::private_file;
@@ -15,7 +16,7 @@ use crate::file_tree::PinnedDirectory;
 use crate::key::{NodeKey, PublicKey};
 use crate::proof::Blob;
 use crate::sealed::SealedHeader;
-use crate::unpack::{create_file, unpack};
+use crate::unpack::unpack;
 use crate::wire::{BundleName, FileAttributes, ReceiptId};
 
 /// Beginning of the names of temporary directories.
@@ -37,8 +38,17 @@ pub struct ExtractedFile<'a> {
     pub path: PathBuf,
     _guard: TempDir,
     /// The path and the guard lead through these.
-    _directory: PinnedDirectory,
+    pub directory: PinnedDirectory,
     _above: &'a PinnedDirectory,
+}
+
+impl<'a> ExtractedFile<'a> {
+    /// Creates the directory, in which the caller then writes `name`.
+    pub fn begin(above: &'a PinnedDirectory, name: &str) -> anyhow::Result<Self> {
+        let created = above.create_unique(TEMPORARY);
+        let (guard, directory) = created.context("cannot write to the directory")?;
+        Ok(Self { path: directory.join(name), _guard: guard, directory, _above: above })
+    }
 }
 
 impl BundledFile {
@@ -90,16 +100,16 @@ impl BundledFile {
         attributes: FileAttributes,
         mut reserve: impl FnMut(u64) -> anyhow::Result<()>,
     ) -> anyhow::Result<ExtractedFile<'_>> {
-        let created = above.create_unique(TEMPORARY);
-        let (guard, directory) = created.context("cannot write to the directory")?;
-        let path = directory.join(self.name.as_ref().map_or("file", BundleName::file_name));
+        let new =
+            ExtractedFile::begin(above, self.name.as_ref().map_or("file", BundleName::file_name))?;
+        let ExtractedFile { path, directory, .. } = &new;
         let mut content = BufReader::with_capacity(CHUNK_BYTES, self.content);
         if let Some(name) = self.name.filter(BundleName::is_folder) {
             let reserve = |bytes| {
                 ensure!(bytes <= self.bundle_bytes, "the archive ends within it");
                 reserve(bytes)
             };
-            unpack(&mut content, name.file_name(), &directory, reserve).with_context(|| {
+            unpack(&mut content, name.file_name(), directory, reserve).with_context(|| {
                 format!("its folder cannot be unpacked; the bundle is `{}`", self.bundle.display())
             })?;
             // The end of the bundle is behind that of the archive.
@@ -107,9 +117,9 @@ impl BundledFile {
             rustix::fs::syncfs(&directory.0).map_err(io::Error::from)?;
         } else {
             reserve(self.bundle_bytes)?;
-            create_file(&path, &mut content, attributes)?.sync_all()?;
+            create_file(path, attributes, |file| io::copy(&mut content, file))?.sync_all()?;
         }
-        Ok(ExtractedFile { path, _guard: guard, _directory: directory, _above: above })
+        Ok(new)
     }
 }
 

@@ -5,6 +5,7 @@
 
 mod event;
 mod archiving;
+mod window;
 mod destination;
 #[cfg(test)]
 mod tests;
@@ -387,7 +388,7 @@ impl<F: Forwarder> FlushRun<F> {
         on_event: &mut impl FnMut(FlushEvent),
     ) {
         let queue = &mut self.queues[at];
-        if queue.end(receipt) == Some(AttemptKind::Probe) {
+        if queue.end(receipt, &attempt) == Some(AttemptKind::Probe) {
             self.probes -= 1;
         }
         let id = receipt.id;

@@ -14,7 +14,7 @@ pub use self::directory::{
 };
 pub use self::http::{HttpForwarder, HttpSetupError};
 use super::Peer;
-use super::wire::{Delivery, Receipt};
+use super::wire::{Acknowledgement, BundleStatus, Delivery, NotAStatement, Receipt, Statement};
 use crate::key::Signature;
 
 /// A transport for bundles.
@@ -63,14 +63,26 @@ pub enum ForwardOutcome {
 /// The statements of a destination that has stored a bundle. Its carrier must verify them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedReply {
+    /// Empty for an increment that refers to content which the destination lacks.
     pub acknowledgement: Vec<u8>,
     /// `None` if the bundle has no version, or the destination knows no versions.
     pub confirmation: Option<Vec<u8>>,
+    pub status: Option<Vec<u8>>,
+}
+
+impl SignedReply {
+    /// Returns the delivery that its destination has signed here.
+    pub(crate) fn delivery(&self) -> Result<Delivery, NotAStatement> {
+        Ok(match (&self.acknowledgement[..], &self.status) {
+            ([], Some(status)) => Statement::<BundleStatus>::from_bytes(status)?.delivery().clone(),
+            (bytes, _) => Acknowledgement::from_bytes(bytes)?.delivery().clone(),
+        })
+    }
 }
 
 impl From<Vec<u8>> for SignedReply {
     fn from(acknowledgement: Vec<u8>) -> Self {
-        Self { acknowledgement, confirmation: None }
+        Self { acknowledgement, confirmation: None, status: None }
     }
 }
 

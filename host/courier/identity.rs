@@ -2,6 +2,8 @@
 //! bytes and mode as the newest version under that name. Anything else is a new version. A bundle
 //! without a name has no versions, so its bytes are its identity.
 
+use compute_folders::IncrementSpan;
+
 use super::store::{CourierStoreError, DeliveryNotice};
 use super::wire::{CourierFileId, Receipt, ReceiptId, ReceiptState, Sender, SentVersion};
 use super::{Courier, Peer};
@@ -37,6 +39,14 @@ impl Courier {
             receipt.id = self.id_without_name(receipt, again)?;
             return Ok(());
         };
+        // The reply to any increment tells what that to an empty one would.
+        if let Some(key) = version.key.filter(|_| receipt.increment.is_some_and(|it| it.is_empty()))
+            && let Some(undelivered) = self.undelivered_increments(&version.file, key).next()
+        {
+            receipt.id = undelivered?.0.id;
+            return Ok(());
+        }
+        let again = again || receipt.increment.is_some();
         let last = self.last_version(&version.file, version.key, None)?;
         let mut equal = last.filter(|last| !again && last.content == Some(version.content));
         let doubtful = self.doubtful_order(&version)?;
@@ -230,10 +240,44 @@ impl Courier {
         Ok(())
     }
 
+    /// Returns whether the destination has, or will get, a version of this file.
+    pub(crate) fn was_sent(&self, version: &SentVersion) -> Result<bool, CourierStoreError> {
+        Ok(self.last_version(&version.file, version.key, None)?.is_some())
+    }
+
+    /// Counts the dead receipts of whose file a later version was delivered.
+    pub(crate) fn count_superseded(&self) -> Result<u64, CourierStoreError> {
+        let (mut count, mut page) = (0, self.store.receipts_in(ReceiptState::Dead, None, PAGE)?);
+        while let Some(last) = page.last() {
+            for receipt in page.iter().filter(|receipt| receipt.increment.is_none()) {
+                let version = receipt.version.filter(|it| it.file != CourierFileId::unknown());
+                let Some((version, key)) = version.zip(self.key_for(receipt)) else { continue };
+                let delivered = self.store.delivered_file(&key, &version.file)?;
+                count += u64::from(delivered.is_some_and(|it| it.rank.order > version.order));
+            }
+            page = self.store.receipts_in(ReceiptState::Dead, Some(last), PAGE)?;
+        }
+        Ok(count)
+    }
+
+    /// Returns the pending and dead increments of a folder for the key `to`, the newest first.
+    pub(crate) fn undelivered_increments(
+        &self,
+        folder: &CourierFileId,
+        to: PublicKey,
+    ) -> impl Iterator<Item = Result<(Receipt, IncrementSpan), CourierStoreError>> {
+        let increment = move |(receipt, _): (Receipt, _)| {
+            let span = receipt.increment.filter(|_| self.key_for(&receipt) == Some(to))?;
+            Some((receipt, span))
+        };
+        let versions = self.store.undelivered_versions(folder, u64::MAX);
+        versions.filter_map(move |found| found.map(increment).transpose())
+    }
+
     /// Removes and returns the notices, but for files of which another version is under way.
     pub(crate) fn take_notices(&self) -> Result<Vec<DeliveryNotice>, CourierStoreError> {
         let mut notices = self.store.take_notices(|notice| match notice {
-            DeliveryNotice::Unconfirmed { .. } => Ok(false),
+            DeliveryNotice::Unconfirmed { .. } | DeliveryNotice::Unpublished { .. } => Ok(false),
             DeliveryNotice::Outdated { destination, file, .. } => {
                 Ok(self.last_undelivered(file, Some(*destination), None)?.is_some())
             }

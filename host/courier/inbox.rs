@@ -4,9 +4,12 @@
 //! 2. Before the reply to its carrier, the bundle is extracted within the quotas of `space`.
 //! 3. `directory` gives it its name, and the record is removed.
 //! 4. After a failure or a crash, [`Courier::publish_waiting`] finds the record.
+//!
+//! `folder` merges increments instead, file by file.
 
 mod space;
 mod directory;
+mod folder;
 
 use std::collections::HashSet;
 use std::io::{self, ErrorKind};
@@ -15,23 +18,27 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use parking_lot::{Condvar, Mutex};
+use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 use self::directory::InboxDirectory;
+pub use self::directory::kept_prefix;
+use self::folder::FolderPublisher;
 use self::space::{InboxShortage, InboxSpace};
 use super::Courier;
 use super::extract::BundledFile;
 use super::sealed::SEALED_NAME;
-use super::store::{CourierStoreError, Received, UnpublishedBundle};
+use super::store::{CourierStoreError, Received, ReceivedFolder, UnpublishedBundle};
 use super::wire::{CourierFileId, ReceiptId};
 use crate::base::blocking::blocking;
 use crate::base::text::printable;
 use crate::key::{KeyName, NodeKey, PublicKey};
 
 /// Directories of replaced and of unfinished files. No peer's name begins with a dot.
-const KEPT: &str = ".kept";
+pub const KEPT: &str = ".kept";
 const STAGING: &str = ".staging";
+
+const NO_PEER: &str = "its carrier is no longer a peer; use `node courier save`";
 
 /// Delays between retries, which double while a bundle waits.
 const RETRY_MIN: Duration = Duration::from_millis(250);
@@ -45,12 +52,14 @@ const REST_TO_WORK: u32 = 10;
 const CAUSE_CHARS_MAX: usize = 400;
 
 pub struct CourierInbox {
-    path: PathBuf,
+    pub path: PathBuf,
     state: PathBuf,
     space: InboxSpace,
     /// Files that are being published: at most one for each delivery slot and each retry.
     busy: Mutex<HashSet<(KeyName, CourierFileId)>>,
     released: Condvar,
+    /// Write-locked by `prune`, which relies on the files here. A merge relies on the store.
+    pub pruning: RwLock<()>,
     /// Notified when a bundle needs a retry.
     failed: Notify,
 }
@@ -84,6 +93,7 @@ impl Courier {
             state,
             busy: Mutex::default(),
             released: Condvar::new(),
+            pruning: RwLock::default(),
             failed: Notify::new(),
         });
     }
@@ -134,21 +144,28 @@ impl Courier {
 
     pub(crate) fn publish_waiting(&self, pass: InboxPass, is_stopping: impl Fn() -> bool) {
         let Some(inbox) = &self.inbox else { return };
-        let mut last = None;
+        let (mut last, mut merged) = (None, HashSet::new());
         while !is_stopping() {
             match self.store.next_unpublished(last) {
                 Ok(next) => last = next,
                 Err(error) => return inbox.note_store_failure(&error),
             }
             let Some((carrier, id)) = &last else { return };
-            self.publish(carrier, id, pass);
+            self.publish(carrier, id, pass, &mut merged);
         }
     }
 
-    /// Publishes a bundle that waits for it. A failure is recorded and logged.
-    pub(crate) fn publish(&self, carrier: &PublicKey, id: &ReceiptId, pass: InboxPass) {
+    /// Publishes a bundle that waits for it. A failure is recorded and logged. An increment brings
+    /// all that wait of its folder, unless this pass has `merged` that.
+    pub(crate) fn publish(
+        &self,
+        carrier: &PublicKey,
+        id: &ReceiptId,
+        pass: InboxPass,
+        merged: &mut HashSet<ReceivedFolder>,
+    ) {
         if let Some(inbox) = &self.inbox
-            && let Err(error) = self.publish_and_record(inbox, carrier, id, pass)
+            && let Err(error) = self.publish_and_record(inbox, carrier, id, pass, merged)
         {
             inbox.note_store_failure(&error);
         }
@@ -160,6 +177,7 @@ impl Courier {
         carrier: &PublicKey,
         id: &ReceiptId,
         pass: InboxPass,
+        merged: &mut HashSet<ReceivedFolder>,
     ) -> Result<(), CourierStoreError> {
         let Some(record) = self.store.unpublished(carrier, id)? else { return Ok(()) };
         if record.is_final && pass == InboxPass::Temporary {
@@ -179,10 +197,35 @@ impl Courier {
             }
             _ => false,
         };
+        if let Some(folder) = ReceivedFolder::of(carrier, &received) {
+            if merged.insert(folder) {
+                let no_pruning = inbox.pruning.try_read();
+                FolderPublisher { courier: self, inbox, peer, folder, has_successor, no_pruning }
+                    .run(pass)?;
+            }
+            let is_empty = received.increment.is_some_and(|span| span.is_empty());
+            return if is_empty {
+                self.store.update_unpublished(carrier, id, None)
+            } else {
+                Ok(())
+            };
+        }
         if has_successor || !self.store.is_newest(carrier, id, &received)? {
             return self.store.update_unpublished(carrier, id, None);
         }
-        let Err(error) = self.write_to_inbox(inbox, &peer, id, &received) else {
+        let result = self.write_to_inbox(inbox, &peer, id, &received);
+        self.record_result(inbox, carrier, id, UnpublishedBundle { peer, ..former }, result)
+    }
+
+    fn record_result(
+        &self,
+        inbox: &CourierInbox,
+        carrier: &PublicKey,
+        id: &ReceiptId,
+        former: UnpublishedBundle,
+        result: anyhow::Result<()>,
+    ) -> Result<(), CourierStoreError> {
+        let Err(error) = result else {
             return self.store.update_unpublished(carrier, id, None);
         };
         let is_final = error.is::<UnusableBundle>();
@@ -194,6 +237,7 @@ impl Courier {
         if former.problem.as_ref() == Some(&problem) {
             return Ok(());
         }
+        let peer = former.peer;
         tracing::warn!(%peer, "the bundle {id} is stored, but not in the inbox: {problem}");
         let record = UnpublishedBundle { peer, problem: Some(problem), is_final };
         self.store.update_unpublished(carrier, id, Some(&record))
@@ -207,11 +251,12 @@ impl Courier {
         received: &Received,
     ) -> anyhow::Result<()> {
         let peers = self.peers();
-        peers.named(peer).context("its carrier is no longer a peer; use `node courier save`")?;
+        peers.named(peer).context(NO_PEER)?;
         let file = self.open_received(received).map_err(classify)?;
         let name = file.file_name(id);
         let directory = InboxDirectory::open(&inbox.path, &inbox.state)?;
         let place = directory.place(peer, &name)?;
+        place.check_replaceable()?;
         let mut reservation = inbox.space.begin(&directory.root, &peers, peer)?;
         let reserve = |bytes| Ok(reservation.add_entry(bytes)?);
         let new = file.extract(&directory.staging, received.attributes(), reserve);

@@ -10,7 +10,9 @@
 //! between nodes without a network. `rewards` copies credit to the market's ledger. `work` is the
 //! loop of a serving node.
 //! `tls` ties the certificate of the courier's listener to the node's key.
-//! `extract` and `unpack` turn a received bundle into files, which `inbox` publishes.
+//! `replies` decides whether a reply settles its receipt, and `increments` what the destination
+//! reports about a folder. `extract` and `unpack` turn a received bundle into files, which `inbox`
+//! publishes, and `prune` frees their space.
 //! `args` has the owner's commands, and `events` the replies. `command_line` sends a command,
 //! `routes` receives it, and `commands` executes it.
 
@@ -25,15 +27,16 @@ mod identity;
 mod versions;
 mod backoff;
 mod forward;
+mod replies;
 mod circuit_breaker;
 mod attempt;
 mod rewards;
 mod flush;
-mod file_tree;
 mod unpack;
 mod extract;
-mod inbox;
 mod quotas;
+mod increments;
+mod inbox;
 mod receive;
 mod parts;
 mod send;
@@ -41,6 +44,7 @@ mod events;
 mod removable_media;
 mod find;
 mod args;
+mod prune;
 mod commands;
 mod metrics;
 mod listing;
@@ -49,6 +53,7 @@ mod routes;
 pub mod command_line;
 
 use compute_base::{self as base, digest, key, storage};
+use compute_folders::file_tree;
 use compute_proof as proof;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -85,7 +90,6 @@ use self::wire::CourierFileId;
 use crate::base::line_file::{LineFile, LineFileError};
 use crate::base::time::Clock;
 use crate::key::{KeyName, PublicKey, Signer};
-use crate::proof::Blob;
 
 #[derive(Debug, thiserror::Error)]
 pub enum CourierError {
@@ -102,11 +106,6 @@ pub enum CourierError {
         courier fsck`"
     )]
     Task(#[from] tokio::task::JoinError),
-}
-
-/// Returns the path of a received bundle's file, for the node with this state directory.
-pub(crate) fn received_path(state: &Path, bundle: &Blob) -> PathBuf {
-    CourierStore::received_path_in(&directory_in(state), bundle)
 }
 
 /// Fails if a node could not read its list of peers.

@@ -27,6 +27,7 @@ compute_interface::metrics! {
         "destinations with receipts to be forwarded whose last attempt failed";
     RECEIVED: Gauge "courier_received" [], "received bundles that are stored here";
     RECEIVED_BYTES: Gauge "courier_received_bytes" [], "bytes of the received bundles";
+    UNPUBLISHED: Gauge "courier_unpublished" [], "received bundles that wait for the inbox";
     ATTEMPT_SECONDS: Histogram "courier_attempt_duration_seconds" [],
         "duration of one attempt, in this process";
 }
@@ -91,6 +92,7 @@ fn read(courier: &Courier, registry: &Registry) -> Result<(), CourierError> {
         (DEAD, tally.dead),
         (RECEIVED, tally.received),
         (RECEIVED_BYTES, tally.received_bytes),
+        (UNPUBLISHED, courier.store().count_unpublished()?),
     ] {
         register_gauge(registry, &family, [(&[], value as f64)]);
     }

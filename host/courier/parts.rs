@@ -14,8 +14,7 @@ use crate::key::{PublicKey, Signature};
 
 pub use self::lease::{PartialLease, PartialLeases};
 
-/// Time after its last byte at which a partial bundle is removed. By default, its carrier has given
-/// up by then.
+/// Time after its last byte at which a partial bundle is removed.
 const AGE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1_000;
 
 /// Maximum number of partial bundles of one carrier: as many as it may send at once.

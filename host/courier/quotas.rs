@@ -7,6 +7,7 @@ use parking_lot::Mutex;
 
 use super::Settings;
 use super::store::{CourierStore, CourierStoreError};
+use super::wire::ReceiptId;
 use crate::base::shares::{Pool, Share, ShareRefused, Shares};
 use crate::key::PublicKey;
 
@@ -66,6 +67,11 @@ impl CarrierQuotas {
         }
     }
 
+    /// Reserves a slot, which limits the threads that one carrier keeps busy.
+    pub fn slot(&self, carrier: &PublicKey) -> Result<Share<PublicKey>, QuotaError> {
+        self.slots.reserve(carrier, 1).map_err(|ShareRefused| QuotaError::Busy)
+    }
+
     /// Reserves space for a bundle of `bytes` from `carrier`. `partial_bytes` of them are on disk,
     /// and so reserved already.
     pub fn reserve(
@@ -75,7 +81,7 @@ impl CarrierQuotas {
         bytes: u64,
         partial_bytes: u64,
     ) -> Result<DeliveryReservation, QuotaError> {
-        let slot = self.slots.reserve(&carrier, 1).map_err(|ShareRefused| QuotaError::Busy)?;
+        let slot = self.slot(&carrier)?;
         let mut stored = self.stored.lock();
         let counted = match &mut *stored {
             Some(counted) => counted,
@@ -109,13 +115,14 @@ impl CarrierQuotas {
         }
     }
 
-    /// Calls `remove` and releases the space of the removed bundle. `remove` returns the bundle's
-    /// size in bytes if it removed one.
-    pub fn release(
+    /// Drops a received bundle, and releases its space.
+    pub fn drop_received(
         &self,
+        store: &CourierStore,
         carrier: &PublicKey,
-        remove: impl FnOnce() -> Result<Option<u64>, CourierStoreError>,
+        id: &ReceiptId,
     ) -> Result<(), CourierStoreError> {
+        let remove = || store.drop_received(carrier, id);
         // A bundle must not be removed during the first count, or it would be counted and never
         // released.
         let counting = self.stored.lock();
@@ -128,16 +135,19 @@ impl CarrierQuotas {
             drop(counting);
             removed
         };
-        if let (true, Some(bytes)) = (is_counted, removed) {
-            release(&self.stored, carrier, bytes);
+        if let (true, Some(removed)) = (is_counted, removed) {
+            release(&self.stored, carrier, removed.bundle.bytes);
         }
         Ok(())
     }
 }
 
 impl DeliveryReservation {
-    /// Keeps the reservation after the drop, because the bundle is stored.
-    pub fn commit(mut self) {
+    /// Keeps the reservation after the drop, because the bundle is stored with so many `bytes`.
+    pub fn commit(mut self, bytes: u64) {
+        if let Some(stored) = &mut *self.stored.lock() {
+            stored.bytes.release(&self.carrier, self.bytes - bytes);
+        }
         self.is_stored = true;
     }
 

@@ -1,13 +1,21 @@
 //! Receiving side: a delivery is checked, stored, published in the inbox, and acknowledged.
 
+use std::collections::HashSet;
+use std::io::{self, Read as _};
 use std::sync::Arc;
 use std::time::Duration;
 
+use compute_folders::IncrementManifest;
+use compute_interface::body::CHUNK_BYTES;
+
 use super::inbox::InboxPass;
 use super::quotas::{DeliveryReservation, QuotaError};
-use super::store::{CourierStoreError, Received, blob_of};
-use super::wire::{Acknowledgement, CLOCK_SET_MS, Delivery, SignedRefusal};
-use super::{Courier, FileStatement};
+use super::store::{CourierStoreError, Received, ReceivedFolder, StatedFile, blob_of};
+use super::versions::open_sealed;
+use super::wire::{
+    Acknowledgement, BundleStatus, CLOCK_SET_MS, CourierFileId, Delivery, SignedRefusal,
+};
+use super::{Courier, FileStatement, SignedReply};
 use crate::base::time::timestamp;
 use crate::key::Signature;
 use crate::storage::{StagedFile, StorageError, WrittenFile};
@@ -39,6 +47,11 @@ pub enum DeliveryRefusal {
     Expired { expires_ms: u64, now_ms: u64 },
     #[error("the bundle has {bytes} bytes, and this node accepts at most {max}")]
     TooLarge { bytes: u64, max: u64 },
+    #[error(
+        "the files of the increment have {bytes} bytes, and the destination's \
+        `courier.received_bytes_max` is {max}"
+    )]
+    Expands { bytes: u64, max: u64 },
     #[error("the request has {found} bytes of the bundle, and the delivery names {expected}")]
     WrongLength { expected: u64, found: u64 },
     #[error("the bundle's digest is not the one in its delivery")]
@@ -51,9 +64,12 @@ pub enum DeliveryRefusal {
     #[error("this node is receiving the maximum number of bundles from this carrier; try again")]
     Busy,
     #[error(
-        "the storage quota of this carrier is full; this node's owner can drop received bundles"
+        "the storage quota of this carrier is full; this node's owner can free space with `node \
+        courier prune`, or raise `courier.received_bytes_max`"
     )]
     QuotaFull,
+    #[error("the bundle is not the increment that its carrier states: {0}")]
+    WrongIncrement(String),
     #[error("the bundle cannot be stored")]
     Storage(#[source] CourierStoreError),
 }
@@ -74,10 +90,11 @@ impl DeliveryRefusal {
             Self::WrongSignature => ("wrong_signature", 403, None),
             Self::Conflict => ("conflict", 409, None),
             Self::Expired { .. } => (SignedRefusal::EXPIRED, 410, None),
-            Self::TooLarge { .. } => ("too_large", 413, None),
+            Self::TooLarge { .. } | Self::Expands { .. } => ("too_large", 413, None),
             Self::NotForThisNode => ("not_for_this_node", 422, None),
             Self::WrongLength { .. } => ("wrong_length", 422, None),
             Self::WrongDigest => ("wrong_digest", 422, None),
+            Self::WrongIncrement(_) => ("wrong_increment", 422, None),
             Self::WrongOffset { .. } => ("wrong_offset", 409, None),
             Self::Busy => ("busy", 429, Some(BUSY_RETRY)),
             Self::QuotaFull => ("quota_full", 503, Some(FULL_RETRY)),
@@ -90,7 +107,14 @@ impl DeliveryRefusal {
     /// in between could have caused it. Nor is it final if this node's owner can change it with one
     /// command.
     const fn is_final(&self) -> bool {
-        matches!(self, Self::Conflict | Self::TooLarge { .. } | Self::Expired { .. })
+        matches!(
+            self,
+            Self::Conflict
+                | Self::WrongIncrement(_)
+                | Self::TooLarge { .. }
+                | Self::Expands { .. }
+                | Self::Expired { .. }
+        )
     }
 }
 
@@ -177,8 +201,7 @@ impl Courier {
             return Err(DeliveryRefusal::WrongSignature);
         }
         if let Some(received) = self.store.received(&delivery.carrier, &delivery.receipt)? {
-            let is_same = received.bundle == delivery.bundle && received.sender == delivery.sender;
-            return if is_same {
+            return if received.is_of(delivery) {
                 self.acknowledge_again(received, delivery).map(Some)
             } else {
                 Err(DeliveryRefusal::Conflict)
@@ -297,7 +320,7 @@ impl Courier {
         &self,
         delivery: Delivery,
         statement: FileStatement,
-        written: WrittenFile,
+        mut written: WrittenFile,
         reservation: DeliveryReservation,
     ) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
         if blob_of(&written) != delivery.bundle {
@@ -305,19 +328,96 @@ impl Courier {
         }
         // The store has the acknowledgement on disk before anybody gets it.
         let acknowledgement = self.acknowledge(delivery)?;
-        let (name, version) = self.received_version(statement, &written);
+        let stated = self.received_version(statement, &written);
+        if stated.increment.is_some() {
+            written = self.unsealed(written)?;
+            self.check_increment(&written, &stated)?;
+        }
         let delivery = acknowledgement.delivery();
         let unpublished = self.inbox_record(&delivery.carrier);
         let (received, is_new) =
-            self.store.receive(written, name, version, unpublished, &acknowledgement)?;
+            self.store.receive(written, stated, unpublished, &acknowledgement)?;
         // The reservation's slot limits the threads that one carrier keeps busy here.
-        self.publish(&delivery.carrier, &delivery.receipt, InboxPass::Temporary);
+        // An increment may bring what earlier ones lack.
+        let pass = if received.increment.is_some() { InboxPass::All } else { InboxPass::Temporary };
+        self.publish(&delivery.carrier, &delivery.receipt, pass, &mut HashSet::new());
         if is_new {
-            reservation.commit();
+            reservation.commit(received.bundle.bytes);
         }
-        if (received.bundle, &received.sender) != (delivery.bundle, &delivery.sender) {
+        if !received.is_of(delivery) {
             return Err(DeliveryRefusal::Conflict);
         }
         Ok((received.acknowledgement, is_new))
+    }
+
+    /// Decrypts a sealed increment. Later ones read parts of it, also after a key rotation.
+    fn unsealed(&self, written: WrittenFile) -> Result<WrittenFile, DeliveryRefusal> {
+        let Some((header, rest)) = open_sealed(written.path()) else { return Ok(written) };
+        let unusable = unusable(&written);
+        let mut opened = header.open(&self.signer.key(), rest).map_err(unusable)?;
+        let (mut staged, mut piece) = (self.store.stage_received()?, vec![0; CHUNK_BYTES]);
+        loop {
+            match opened.read(&mut piece).map_err(unusable)? {
+                0 => return Ok(staged.finish()?),
+                bytes => staged.write(&piece[..bytes])?,
+            }
+        }
+    }
+
+    fn check_increment(
+        &self,
+        bundle: &WrittenFile,
+        stated: &StatedFile,
+    ) -> Result<(), DeliveryRefusal> {
+        let manifest = IncrementManifest::read(bundle.path()).map_err(unusable(bundle))?;
+        let name = format!("{}/", manifest.head.name).parse().ok();
+        let found = (name.as_ref().map(CourierFileId::of_name), Some(manifest.head.span));
+        if found != (stated.version.map(|version| version.file), stated.increment) {
+            return Err(DeliveryRefusal::WrongIncrement("it has another name or id".to_owned()));
+        }
+        let (bytes, max) = (manifest.expanded_bytes(), self.settings.received_bytes_max);
+        if bytes > max {
+            return Err(DeliveryRefusal::Expands { bytes, max });
+        }
+        Ok(())
+    }
+
+    /// Returns the statements about a stored bundle. An increment gets its acknowledgement only if
+    /// all content that it refers to is stored too.
+    pub(crate) fn reply(
+        &self,
+        delivery: &Delivery,
+        mut acknowledgement: Vec<u8>,
+    ) -> Result<SignedReply, DeliveryRefusal> {
+        let (carrier, id) = (&delivery.carrier, &delivery.receipt);
+        // An increment can be found damaged since it was stored.
+        let received = self.store.received(carrier, id)?.ok_or(DeliveryRefusal::Busy)?;
+        let status = match ReceivedFolder::of(carrier, &received).zip(received.increment) {
+            Some((folder, span)) => {
+                let _slot = self.quotas.slot(carrier)?;
+                let (report, is_unpublished) = self.report_on(&folder)?;
+                if !report.holds(span) || report.is_incomplete(span) {
+                    acknowledgement.clear();
+                }
+                BundleStatus { is_unpublished, report: Some(report) }
+            }
+            None => {
+                let is_unpublished = self.store.unpublished(carrier, id)?.is_some();
+                BundleStatus { is_unpublished, report: None }
+            }
+        };
+        let confirmation = self.confirm(delivery, received)?;
+        let key = self.signer.key();
+        let status = Some(status).filter(|_| delivery.destination == key.public());
+        let status = status.and_then(|status| status.sign(delivery, self.now_ms(), &key));
+        Ok(SignedReply { acknowledgement, confirmation, status })
+    }
+}
+
+/// Tells a failed read of an increment from a fault in its bytes.
+fn unusable(increment: &WrittenFile) -> impl Fn(io::Error) -> DeliveryRefusal + Copy {
+    move |error| match error.raw_os_error() {
+        Some(_) => StorageError::at(increment.path())(error).into(),
+        None => DeliveryRefusal::WrongIncrement(error.to_string()),
     }
 }

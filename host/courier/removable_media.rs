@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use tokio::task::JoinError;
 
-use super::attempt::verify;
 use super::events::{CourierEvent, report_notices};
 use super::forward::{
     DirectoryError, DirectoryForwarder, ExportName, ExportedBundle, acknowledgements, clear,
     deliveries, write_acknowledgement,
 };
 use super::inbox::InboxPass;
-use super::wire::{Acknowledgement, Delivery};
+use super::replies::ReplyObjection;
+use super::wire::{BundleVersion, Delivery};
 use super::{
     Admission, Courier, CourierError, DeliveryRefusal, FileStatement, FlushMode, SignedReply,
 };
@@ -87,17 +87,43 @@ pub async fn import(
     report_notices(courier, reply).map_err(CourierError::from)?;
     let publisher = courier.clone();
     blocking(move || publisher.publish_waiting(InboxPass::Temporary, || false)).await?;
+    let mut increments = Vec::new();
     for found in deliveries(directory)? {
         match found {
             Ok(exported) if exported.delivery.destination == courier.public_key() => {
-                let (courier, directory) = (courier.clone(), directory.to_owned());
-                let import = move || import_one(&courier, &directory, &exported);
-                blocking(import).await?.into_iter().for_each(&mut *reply);
+                match file_statement(&exported, &mut Vec::new()) {
+                    Ok(FileStatement::Version(BundleVersion { increment: Some(span), .. })) => {
+                        increments.push((span.last, exported));
+                    }
+                    _ => import_group(courier, directory, vec![exported], reply).await?,
+                }
             }
             Ok(_) => {}
             Err(error) => reply(problem(&error)),
         }
     }
+    increments.sort_by_key(|(id, _)| *id);
+    let increments = increments.into_iter().map(|(_, exported)| exported).collect();
+    import_group(courier, directory, increments, reply).await
+}
+
+/// Stores all these bundles before the first reply, so that each report has all of them.
+async fn import_group(
+    courier: &Arc<Courier>,
+    directory: &Path,
+    group: Vec<ExportedBundle>,
+    reply: &mut impl FnMut(CourierEvent),
+) -> Result<(), MediaError> {
+    let (courier, directory) = (courier.clone(), directory.to_owned());
+    let import = move || {
+        let mut events = Vec::new();
+        let stored: Vec<_> = group.iter().map(|it| store(&courier, it, &mut events)).collect();
+        for (exported, stored) in group.iter().zip(stored) {
+            events.extend(write_reply(&courier, &directory, exported, stored));
+        }
+        events
+    };
+    blocking(import).await?.into_iter().for_each(reply);
     Ok(())
 }
 
@@ -105,18 +131,18 @@ fn problem(error: &impl std::fmt::Display) -> CourierEvent {
     CourierEvent::Problem { what: error.to_string() }
 }
 
-/// Stores a bundle, and writes its acknowledgement to the directory. Reports an invalid name too.
-fn import_one(
+/// Writes the reply for a stored bundle to the directory.
+fn write_reply(
     courier: &Arc<Courier>,
     directory: &Path,
     exported: &ExportedBundle,
+    stored: Result<(Vec<u8>, bool), String>,
 ) -> Vec<CourierEvent> {
     let delivery = &exported.delivery;
     let id = delivery.receipt;
     let mut events = Vec::new();
-    let stored = store(courier, exported, &mut events).and_then(|(acknowledgement, is_new)| {
-        let confirmation = courier.confirm(delivery).map_err(|error| error.to_string())?;
-        Ok((SignedReply { acknowledgement, confirmation }, is_new))
+    let stored = stored.and_then(|(acknowledgement, is_new)| {
+        Ok((courier.reply(delivery, acknowledgement).map_err(|it| it.to_string())?, is_new))
     });
     let (signed, is_new) = match stored {
         Ok(stored) => stored,
@@ -132,6 +158,14 @@ fn import_one(
         }
         Err(error) => problem(&error),
     });
+    if signed.acknowledgement.is_empty() {
+        let what = format!(
+            "the increment {id} needs content that is not here; import the directory on its \
+            carrier, which tells what to send"
+        );
+        events.push(CourierEvent::Warning { what });
+        return events;
+    }
     match courier.inbox_problem(&delivery.carrier, &id) {
         Ok(None) => {}
         Ok(Some(reason)) => {
@@ -200,13 +234,12 @@ fn credit_acknowledgement(
     name: &ExportName,
     signed: &SignedReply,
 ) -> Result<Option<CourierEvent>, MediaError> {
-    let acknowledgement = match Acknowledgement::from_bytes(&signed.acknowledgement) {
-        Ok(acknowledgement) => acknowledgement,
+    let delivery = match signed.delivery() {
+        Ok(delivery) => delivery,
         Err(error) => {
             return Ok(Some(problem(&format!("the acknowledgement `{name}` is invalid: {error}"))));
         }
     };
-    let delivery = acknowledgement.delivery();
     if delivery.carrier != courier.public_key() {
         return Ok(None);
     }
@@ -221,7 +254,7 @@ fn credit_acknowledgement(
         Err(reason) => return Ok(Some(problem(&reason))),
     };
     let exported = Delivery::of(&receipt, peer.public_key, courier.public_key());
-    if ExportName::of(delivery) != *name || !acknowledgement.answers(&exported) {
+    if ExportName::of(&delivery) != *name || !delivery.is_same(&exported) {
         let reason = format!(
             "the acknowledgement `{name}` belongs to a different delivery, or was signed with a \
             key that is not pinned"
@@ -229,13 +262,19 @@ fn credit_acknowledgement(
         return Ok(Some(problem(&reason)));
     }
     let version = courier.stated_version(&receipt, exported.destination);
-    let reply = match verify(signed, &exported, version.map_err(CourierError::from)?.as_ref()) {
+    let judged = version.and_then(|it| courier.judge(&receipt, &exported, it.as_ref(), signed));
+    let reply = match judged.map_err(CourierError::from)? {
         Ok(reply) => reply,
-        Err(reason) => {
+        Err(ReplyObjection::Invalid(reason)) => {
             return Ok(Some(problem(&format!(
                 "the acknowledgement `{name}` is invalid: {reason}; import the directory again on \
                 its destination"
             ))));
+        }
+        Err(objection) => {
+            // The next export must not take this reply for a new one.
+            clear(directory, name)?;
+            return Ok(Some(problem(&format!("{}: `{}` {objection}", receipt.id, peer.name))));
         }
     };
     let credit = courier.settle(&receipt, &reply, &peer, None)?;

@@ -118,6 +118,8 @@ const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";
         (status = 201, body = BinarySchema,
             content_type = "application/vnd.compute-host.acknowledgement",
             description = "The bundle is stored now; the response is the acknowledgement."),
+        (status = 202, description = "The bundle is an increment that refers to content which \
+            this node lacks. The signed header `Courier-Status` tells what it has."),
         (status = 403, description = "The carrier is not a peer of this node, or its signature \
             does not match."),
         (status = 408, description = "The bundle arrived too slowly: no bytes for 30 s, or less \
@@ -174,10 +176,16 @@ async fn acknowledged(
     acknowledgement: Vec<u8>,
     status: StatusCode,
 ) -> Result<Response, HttpProblem> {
-    let confirmed = blocking(move || courier.confirm(&delivery)).await?;
-    let confirmation = confirmed.map_err(DeliveryRefusal::from)?;
-    let header = confirmation.map(|bytes| [("courier-confirmation", BASE64.encode(&bytes))]);
-    Ok((status, [(CONTENT_TYPE, ACKNOWLEDGEMENT)], header, acknowledgement).into_response())
+    let reply = blocking(move || courier.reply(&delivery, acknowledgement)).await??;
+    let header = |name, signed: Option<Vec<u8>>| signed.map(|it| [(name, BASE64.encode(&it))]);
+    let headers = (
+        header("courier-confirmation", reply.confirmation),
+        header("courier-status", reply.status),
+    );
+    if reply.acknowledgement.is_empty() {
+        return Ok((StatusCode::ACCEPTED, headers, ()).into_response());
+    }
+    Ok((status, [(CONTENT_TYPE, ACKNOWLEDGEMENT)], headers, reply.acknowledgement).into_response())
 }
 
 /// Returns a function that turns a refusal of `delivery` into a response.

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use compute_folders::{IncrementSpan, SentFolder};
 use serde::{Deserialize, Serialize};
 
 use super::Courier;
@@ -12,7 +13,7 @@ use super::wire::{
     Sender, SentVersion,
 };
 use crate::digest::Digest;
-use crate::key::KeyName;
+use crate::key::{KeyName, PublicKey};
 use crate::storage::{StagedFile, StorageError};
 
 /// Percentage of the queue's quota up to which tokens may send. The rest is for the owner and for
@@ -45,6 +46,11 @@ pub enum SendError {
         Receipt::HOPS_MAX
     )]
     TooManyHops,
+    #[error(
+        "the bundle is an increment, which only its destination can use; write the folder with \
+        `node courier save`, and send that"
+    )]
+    Increment,
     #[error(transparent)]
     Store(#[from] CourierStoreError),
     #[error(transparent)]
@@ -74,6 +80,8 @@ pub struct SentFile {
     pub sealed_name: Option<BundleName>,
     /// True if even a repeat is to be delivered.
     pub again: bool,
+    #[serde(default)]
+    pub increment: Option<IncrementSpan>,
 }
 
 /// The receipt of an accepted bundle, and its state before.
@@ -87,6 +95,8 @@ pub struct SentBundle {
     pub submitted: SubmitResult,
     /// Receipt of the same bundle that waited for a destination, and is removed.
     pub replaces: Option<ReceiptId>,
+    /// True if the owner sends a folder whole that was sent before.
+    pub repeats_folder: bool,
 }
 
 impl Courier {
@@ -98,7 +108,7 @@ impl Courier {
         to: Option<KeyName>,
         expires_in_ms: Option<u64>,
     ) -> Result<BundleUpload, SendError> {
-        let expires_in_ms = expires_in_ms.unwrap_or(self.settings.expires_ms);
+        let expires_in_ms = expires_in_ms.unwrap_or(self.settings.owner_expires_ms());
         self.begin(sender, to, 0, self.now_ms().saturating_add(expires_in_ms))
     }
 
@@ -111,9 +121,14 @@ impl Courier {
         if received.hops >= Receipt::HOPS_MAX {
             return Err(SendError::TooManyHops);
         }
+        if received.increment.is_some() {
+            return Err(SendError::Increment);
+        }
         // The expiry time of a carrier whose clock was never set means nothing.
         let expires_ms = match received.expires_ms {
-            unset if unset < CLOCK_SET_MS => self.now_ms().saturating_add(self.settings.expires_ms),
+            unset if unset < CLOCK_SET_MS => {
+                self.now_ms().saturating_add(self.settings.owner_expires_ms())
+            }
             expires_ms => expires_ms,
         };
         let upload = self.begin(received.sender.clone(), Some(to), received.hops, expires_ms)?;
@@ -158,6 +173,51 @@ impl Courier {
             || bytes.saturating_add(more) > part(self.settings.pending_bytes_max)
         {
             return Err(SendError::Full { receipts, bytes });
+        }
+        Ok(())
+    }
+
+    /// Prepares the increments of a folder for `to`, and renews those that wait. Returns what the
+    /// destination has, or will get.
+    pub(crate) fn begin_folder(
+        &self,
+        name: &BundleName,
+        to: PublicKey,
+        expires_in_ms: Option<u64>,
+    ) -> Result<SentFolder, CourierStoreError> {
+        let (folder, now_ms) = (CourierFileId::of_name(name), self.now_ms());
+        let lifetime_ms = expires_in_ms.unwrap_or(self.settings.owner_expires_ms());
+        let _one_at_a_time = self.lock_file(&folder);
+        let report = self.store.sent_folder(&to, &folder)?.unwrap_or_default().report;
+        let undelivered: Result<Vec<_>, _> = self.undelivered_increments(&folder, to).collect();
+        let (mut spans, mut brings_content) = (Vec::new(), false);
+        for (receipt, span) in undelivered?.into_iter().rev() {
+            // The destination keeps what it can use of it, and the scan lists the rest again.
+            let stays_incomplete =
+                report.holds(span) && report.is_incomplete(span) && !brings_content;
+            if stays_incomplete || self.store.bundle(&receipt.bundle)?.is_none() {
+                self.store.drop_receipt(&receipt.id)?;
+                continue;
+            }
+            let is_aging = receipt.expires_ms < now_ms.saturating_add(lifetime_ms / 2);
+            if is_aging || receipt.state == ReceiptState::Dead || receipt.due_ms > now_ms {
+                self.store.revive(&receipt.id, now_ms, now_ms.saturating_add(lifetime_ms))?;
+            }
+            brings_content |= !report.holds(span);
+            spans.push(span);
+        }
+        self.store.update_sent_folder(&to, &folder, |sent| sent.begin(spans))
+    }
+
+    /// Records a new increment, or that another bundle replaces the folder of earlier ones.
+    fn note_in_folder(&self, receipt: &Receipt) -> Result<(), CourierStoreError> {
+        if let Some(SentVersion { file, key: Some(to), .. }) = &receipt.version
+            && (receipt.increment.is_some() || self.store.sent_folder(to, file)?.is_some())
+        {
+            self.store.update_sent_folder(to, file, |sent| match receipt.increment {
+                Some(span) => sent.expect(span),
+                None => sent.set_stale(),
+            })?;
         }
         Ok(())
     }
@@ -216,6 +276,7 @@ impl BundleUpload {
             last_error: None,
             name,
             version: None,
+            increment: file.increment,
         };
         let is_of_owner = hops == 0 && quota_percent != TOKENS_QUOTA_PERCENT;
         let key = courier.key_for(&receipt);
@@ -232,8 +293,16 @@ impl BundleUpload {
             key,
         });
         let _one_at_a_time = receipt.version.map(|version| courier.lock_file(&version.file));
+        let own_name = file.sealed_name.as_ref().or(receipt.name.as_ref());
+        let is_archive = file.increment.is_none() && own_name.is_some_and(BundleName::is_folder);
+        let folder = receipt.version.filter(|_| is_of_owner && is_archive);
+        let repeats_folder = folder.map_or(Ok(false), |version| courier.was_sent(&version))?;
         courier.identify(&mut receipt, file.again)?;
+        courier.note_in_folder(&receipt)?;
         let submitted = courier.store.submit(finished, &receipt)?;
+        if is_of_owner && matches!(submitted, SubmitResult::Known(_)) {
+            courier.store.revive(&receipt.id, now_ms, expires_ms)?;
+        }
         // A receipt for the default destination must not follow a later default now.
         if let (SubmitResult::Known(known), Some(name), Some(key)) =
             (&submitted, &receipt.destination, receipt.key())
@@ -244,6 +313,14 @@ impl BundleUpload {
         let replaces = if is_of_owner { courier.replace_waiting(&receipt)? } else { None };
         courier.new_work.send_replace(());
         let Receipt { id, sender, destination, .. } = receipt;
-        Ok(SentBundle { id, bytes: bundle.bytes, sender, to: destination, submitted, replaces })
+        Ok(SentBundle {
+            id,
+            bytes: bundle.bytes,
+            sender,
+            to: destination,
+            submitted,
+            replaces,
+            repeats_folder,
+        })
     }
 }

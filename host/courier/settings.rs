@@ -8,6 +8,8 @@ use serde::Deserialize;
 use crate::key::KeyName;
 use crate::proof::Blob;
 
+const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
+
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Settings {
@@ -27,7 +29,7 @@ pub struct Settings {
     pub received_max: u64,
     pub received_bytes_max: u64,
     /// Time after which a receipt expires, unless its sender gives another.
-    pub expires_ms: u64,
+    pub expires_ms: Option<u64>,
     /// Number of bundles that are forwarded at once.
     pub concurrency: u64,
     /// Limit on the wait for a response. The time that a bundle takes is added to it
@@ -40,6 +42,16 @@ pub struct Settings {
 
 impl Settings {
     pub const CONCURRENCY_MAX: u64 = 1_024;
+
+    /// Returns the lifetime of the owner's receipts. A stick may lie in a drawer for months.
+    pub(crate) fn owner_expires_ms(&self) -> u64 {
+        self.expires_ms.unwrap_or(365 * DAY_MS)
+    }
+
+    /// Returns the longest lifetime of a token's receipts.
+    pub(crate) fn token_expires_ms(&self) -> u64 {
+        self.expires_ms.unwrap_or(7 * DAY_MS)
+    }
 
     /// Returns the credit for carrying a bundle: the bytes times the rate per mebibyte, rounded
     /// down, plus the hops times the rate per hop.
@@ -65,7 +77,7 @@ impl Default for Settings {
             pending_bytes_max: 64 << 30,
             received_max: 10_000_000,
             received_bytes_max: 64 << 30,
-            expires_ms: 7 * 24 * 60 * 60 * 1_000,
+            expires_ms: None,
             concurrency: 32,
             timeout_ms: 30_000,
             credit_per_mib: 1_000,

@@ -7,8 +7,11 @@
 //! | `bundles/`   | the bundles to be forwarded, with a sidecar each                     |
 //! | `received/`  | the received bundles, with a sidecar each                            |
 //! | `partial/`   | what has arrived of bundles whose delivery was interrupted           |
+//! | `pruned/`    | the manifests of pruned increments                                   |
 //! | `withdrawn/` | the orders of dropped versions                                       |
 //! | `archive/`   | acknowledgements                                                     |
+//!
+//! `catalogs-v1/` beside them belongs to the commands that send increments.
 //!
 //! A change is one batch: all of it is applied or none, together with the tally. A change is on
 //! disk before it is reported.
@@ -25,6 +28,7 @@ mod outbox;
 mod clock;
 mod ledger;
 mod unpublished;
+mod folders;
 mod inbox;
 mod partial;
 mod reindex;
@@ -45,13 +49,14 @@ pub(crate) use self::archive::{ArchiveOffset, ArchivedAck, Damage};
 use self::bundles::BundleFiles;
 pub use self::bundles::blob_of;
 pub(crate) use self::check::FsckReport;
+pub(crate) use self::folders::{ReceivedFolder, StoredIncrement};
 pub(crate) use self::keys::DestinationTag;
 pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
 pub(crate) use self::notices::DeliveryNotice;
 pub(crate) use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
 pub(crate) use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};
 use self::records::NamedRecord;
-pub(crate) use self::records::{Received, ReceivedVersion, VerifiedReply};
+pub(crate) use self::records::{Received, ReceivedVersion, StatedFile, VerifiedReply};
 pub(crate) use self::tally::CourierTally;
 use self::tally::{LatestTally, ScrubCursor};
 pub(crate) use self::unpublished::UnpublishedBundle;

@@ -1,31 +1,26 @@
 //! Unpacks a folder's tar archive, and has the limits that its sender checks too.
 
 use std::ffi::OsStr;
-use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::{OpenOptionsExt as _, symlink};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_folders::attributes::create_file;
+use compute_folders::rules::{PATH_BYTES_MAX, check_path, check_target};
 use tar::{Archive, EntryType};
 
 use crate::base::text::printable;
 use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED};
 use crate::storage::if_exists;
-use crate::wire::{BundleName, FileAttributes};
+use crate::wire::FileAttributes;
 
 /// Maximum files, folders and links in a bundle: each takes an inode of the receiver.
 const ENTRIES_MAX: usize = 100_000;
 
 /// Maximum links in a bundle. The receiver has them in memory until all files are there.
 const LINKS_MAX: usize = 10_000;
-
-/// Longest path, and longest target of a link. Linux accepts no longer ones.
-const PATH_BYTES_MAX: u64 = 4_095;
-
-/// Maximum depth of folders. Their removal takes an open file for each.
-const DEPTH_MAX: usize = 100;
 
 /// Bits of a mode that allow to execute a file.
 pub const EXECUTABLE: u32 = 0o111;
@@ -47,13 +42,7 @@ impl FolderTally {
             "a bundle has at most {ENTRIES_MAX} files, folders and links, and {LINKS_MAX} links \
             among them; send the folder in parts, or as an archive of your own"
         );
-        ensure!(
-            path.iter().count() <= DEPTH_MAX
-                && path.as_os_str().len() as u64 + BundleName::BYTES_MAX as u64 <= PATH_BYTES_MAX,
-            "a bundle has at most {DEPTH_MAX} folders in each other, and paths of some \
-            {PATH_BYTES_MAX} bytes; send the inner folders on their own"
-        );
-        Ok(())
+        check_path(path)
     }
 }
 
@@ -146,24 +135,6 @@ fn below(path: &[u8], name: &str) -> anyhow::Result<PathBuf> {
     Ok(names.map(OsStr::from_bytes).collect())
 }
 
-/// Checks that the link at `path` leads to a place in the folder: first up, at most to the folder,
-/// and then down. Other links on the way down do the same.
-pub fn check_target(path: &Path, target: &[u8]) -> anyhow::Result<()> {
-    let mut names = target.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b"."));
-    let depth = path.iter().count().saturating_sub(1);
-    let is_inside = !target.is_empty()
-        && !target.starts_with(b"/")
-        && names.clone().take_while(|name| *name == b"..").count() <= depth
-        && names.by_ref().skip_while(|name| *name == b"..").all(|name| name != b"..");
-    ensure!(
-        is_inside,
-        "it is a link to `{}`, which may be outside of the folder; replace it by a copy, or remove \
-        it",
-        printable(&String::from_utf8_lossy(target))
-    );
-    Ok(())
-}
-
 fn unpack_file(path: &Path, entry: &mut tar::Entry<'_, impl Read>) -> anyhow::Result<()> {
     let mode = entry.header().mode()?;
     let attributes = FileAttributes {
@@ -171,21 +142,7 @@ fn unpack_file(path: &Path, entry: &mut tar::Entry<'_, impl Read>) -> anyhow::Re
         is_executable: mode & EXECUTABLE != 0,
         is_private: mode & 0o004 == 0,
     };
-    let bytes = create_file(path, entry, attributes)?.stream_position()?;
+    let bytes = create_file(path, attributes, |file| io::copy(entry, file))?.stream_position()?;
     ensure!(bytes == entry.size(), "the archive ends within it");
     Ok(())
-}
-
-/// Writes a new file, which has its mode from the start.
-pub fn create_file(
-    path: &Path,
-    content: &mut impl Read,
-    attributes: FileAttributes,
-) -> io::Result<File> {
-    let mode = attributes.mode();
-    let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-    io::copy(content, &mut file)?;
-    // Some file systems have no such time. The content is complete without it.
-    let _ = attributes.modified().map(|modified| file.set_modified(modified));
-    Ok(file)
 }

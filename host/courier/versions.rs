@@ -7,7 +7,7 @@ use std::path::Path;
 
 use super::Courier;
 use super::sealed::{SEALED_NAME, SealedHeader};
-use super::store::{CourierStoreError, ReceivedVersion, blob_of};
+use super::store::{CourierStoreError, Received, ReceivedVersion, StatedFile, blob_of};
 use super::wire::{BundleName, BundleVersion, CourierFileId, Delivery, NotASignedName, Receipt};
 use crate::key::PublicKey;
 use crate::storage::WrittenFile;
@@ -49,7 +49,13 @@ impl Courier {
                 newest = newest.max(delivered.rank.order);
             }
         }
-        Ok(Some(BundleVersion { name, order: sent.order, newest, attributes: sent.attributes }))
+        Ok(Some(BundleVersion {
+            name,
+            order: sent.order,
+            newest,
+            attributes: sent.attributes,
+            increment: receipt.increment,
+        }))
     }
 
     /// Returns the name and the version under which a bundle is stored.
@@ -57,13 +63,20 @@ impl Courier {
         &self,
         statement: FileStatement,
         bundle: &WrittenFile,
-    ) -> (Option<BundleName>, Option<ReceivedVersion>) {
+    ) -> StatedFile {
         match statement {
-            FileStatement::None => (None, None),
-            FileStatement::Name(name) => (Some(name), None),
-            FileStatement::Version(BundleVersion { name, order, newest, attributes }) => {
+            FileStatement::None => StatedFile::default(),
+            FileStatement::Name(name) => StatedFile { name: Some(name), ..StatedFile::default() },
+            FileStatement::Version(BundleVersion {
+                name,
+                order,
+                newest,
+                attributes,
+                increment,
+            }) => {
                 let file = self.file_id(&name, bundle, None);
-                (Some(name), Some(ReceivedVersion { file, order, newest, attributes }))
+                let version = Some(ReceivedVersion { file, order, newest, attributes });
+                StatedFile { name: Some(name), version, increment }
             }
         }
     }
@@ -96,9 +109,9 @@ impl Courier {
     pub(crate) fn confirm(
         &self,
         delivery: &Delivery,
+        received: Received,
     ) -> Result<Option<Vec<u8>>, CourierStoreError> {
-        let received = self.store.received(&delivery.carrier, &delivery.receipt)?;
-        let Some((name, version)) = received.and_then(|it| it.name.zip(it.version)) else {
+        let Received { name: Some(name), version: Some(version), increment, .. } = received else {
             return Ok(None);
         };
         let ReceivedVersion { file, order, mut newest, attributes } = version;
@@ -109,12 +122,12 @@ impl Courier {
         if delivery.destination != key.public() {
             return Ok(None);
         }
-        let version = BundleVersion { name, order, newest, attributes };
+        let version = BundleVersion { name, order, newest, attributes, increment };
         Ok(Some(version.confirm(delivery.clone(), self.now_ms(), &key)))
     }
 }
 
-fn open_sealed(path: &Path) -> Option<(SealedHeader, File)> {
+pub fn open_sealed(path: &Path) -> Option<(SealedHeader, File)> {
     let (mut file, mut start) = (File::open(path).ok()?, [0; SealedHeader::BYTES]);
     file.read_exact(&mut start).ok()?;
     Some((SealedHeader::read(&start).ok()??, file))

@@ -2,7 +2,8 @@
 //! `Delivery` is signed by its carrier and says what is delivered. An `Acknowledgement` is signed
 //! by the destination and says that it has stored the bundle durably. A `SignedRefusal` is signed
 //! by the destination and says that it will not store the bundle. A `BundleVersion` travels beside
-//! a delivery, and for former nodes a `BundleName`. A `JoinRequest` redeems an invitation.
+//! a delivery, and for former nodes a `BundleName`. A `BundleStatus` travels beside an
+//! acknowledgement. A `JoinRequest` redeems an invitation.
 
 mod name;
 mod version;
@@ -12,6 +13,7 @@ mod signed_name;
 mod statement;
 mod acknowledgement;
 mod signed_version;
+mod status;
 mod refusal;
 mod join;
 
@@ -30,7 +32,8 @@ pub(crate) use self::refusal::{REFUSAL_BYTES_MAX, is_refusal_code};
 pub(crate) use self::signed_name::{NotASignedName, SIGNED_NAME_BYTES_MAX};
 pub use self::signed_version::BundleVersion;
 pub(crate) use self::signed_version::{CONFIRMATION_BYTES_MAX, SIGNED_VERSION_BYTES_MAX};
-pub(crate) use self::statement::NotAStatement;
+pub(crate) use self::statement::{NotAStatement, Statement};
+pub(crate) use self::status::{BundleStatus, STATUS_BYTES_MAX};
 pub use self::version::{CourierFileId, FileAttributes, SentVersion};
 
 /// Returns the statement in a header, if there is one. Other text than base64 gives no bytes, which

@@ -24,6 +24,7 @@ pub mod sending;
 mod versions;
 mod save;
 mod inbox;
+mod incremental;
 mod sealed;
 mod attacks;
 mod backoff;

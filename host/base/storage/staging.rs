@@ -2,7 +2,7 @@
 //! a final name never refers to a partial file.
 
 use std::fs::File;
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -155,7 +155,7 @@ impl WrittenFile {
 }
 
 /// Returns the digest of the rest of a file, from its current position.
-pub fn digest_of(file: &mut File) -> io::Result<Digest> {
+pub fn digest_of(file: &mut impl Read) -> io::Result<Digest> {
     let (mut hasher, mut buffer) = (Hasher::default(), vec![0; READ_BYTES]);
     loop {
         match file.read(&mut buffer) {

@@ -10,13 +10,14 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_folders::rules::{UNKNOWN_KIND, check_target};
+use compute_folders::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
 use tar::{Builder, EntryType, Header};
 
-use super::changes::{ChangedWhileRead, stamp_of};
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
 use crate::digest::{Digest, Hasher};
-use crate::unpack::{FolderTally, check_target};
+use crate::unpack::FolderTally;
 use crate::wire::FileAttributes;
 use compute_interface::exclude::ExcludePatterns;
 use compute_layout::paths::is_of_system;
@@ -38,6 +39,8 @@ pub struct PackedFolder {
     pub content: Digest,
     /// Number of excluded entries. A folder counts as one.
     pub excluded: u64,
+    /// The files that have grown since they were packed.
+    pub grown: Vec<PathBuf>,
 }
 
 #[derive(PartialEq)]
@@ -45,32 +48,21 @@ struct PackedEntry {
     /// Digest of the kind and the mode, and of the bytes, the target or the names inside.
     content: Digest,
     /// `None` for a folder, whose times also change with its excluded entries.
-    stamp: Option<[i64; 6]>,
+    stamp: Option<WriteStamp>,
 }
 
 impl FolderToPack<'_> {
     /// Writes the archive, and then reads the folder again. A difference is [`ChangedWhileRead`].
     pub fn pack(&self, archive: &File) -> anyhow::Result<PackedFolder> {
-        let (mut entries, mut content) = (Vec::new(), Hasher::default());
-        let excluded = self.walk(&mut BufWriter::new(archive), |entry| {
-            content.update(entry.content.as_bytes());
-            entries.push(entry);
-            Ok(())
-        })?;
-        let mut entries = entries.into_iter();
-        self.walk(&mut io::sink(), |entry| {
-            if entries.next() == Some(entry) { Ok(()) } else { Err(ChangedWhileRead.into()) }
-        })?;
-        let content = Digest::in_domain(CONTENT_DOMAIN, content.finish().as_bytes());
-        Ok(PackedFolder { content, excluded })
+        let (_, first) = self.walk(&mut BufWriter::new(archive), &[])?;
+        Ok(self.walk(&mut io::sink(), &first)?.0)
     }
 
-    /// Returns the number of excluded entries.
     fn walk(
         &self,
         archive: &mut dyn Write,
-        mut on_entry: impl FnMut(PackedEntry) -> anyhow::Result<()>,
-    ) -> anyhow::Result<u64> {
+        first: &[PackedEntry],
+    ) -> anyhow::Result<(PackedFolder, Vec<PackedEntry>)> {
         let mut packer = Packer {
             folder: self,
             archive: Builder::new(archive),
@@ -78,20 +70,29 @@ impl FolderToPack<'_> {
             tally: FolderTally::default(),
             bytes: 0,
             excluded: 0,
+            entries: Vec::new(),
+            grown: Vec::new(),
         };
         while let Some(path) = packer.waiting.pop() {
             // The path of the folder itself ends with `/` here, so a link to it is followed.
             let from = self.path.join(&path);
-            let entry = packer.add(&from, &path).map_err(|error| {
-                match error.downcast_ref().map(io::Error::kind) {
-                    Some(io::ErrorKind::NotFound) => ChangedWhileRead.into(),
-                    _ => error,
-                }
-            });
-            entry.and_then(&mut on_entry).with_context(|| format!("`{}`", from.display()))?;
+            let entry =
+                packer.add(&from, &path, first.get(packer.entries.len())).map_err(|error| {
+                    match error.downcast_ref().map(io::Error::kind) {
+                        Some(io::ErrorKind::NotFound) => ChangedWhileRead.into(),
+                        _ => error,
+                    }
+                });
+            entry.with_context(|| format!("`{}`", from.display()))?;
         }
         packer.archive.into_inner()?.flush()?;
-        Ok(packer.excluded)
+        let mut content = Hasher::default();
+        packer.entries.iter().for_each(|entry| content.update(entry.content.as_bytes()));
+        let content = Digest::in_domain(CONTENT_DOMAIN, content.finish().as_bytes());
+        Ok((
+            PackedFolder { content, excluded: packer.excluded, grown: packer.grown },
+            packer.entries,
+        ))
     }
 }
 
@@ -103,12 +104,19 @@ struct Packer<'a> {
     tally: FolderTally,
     bytes: u64,
     excluded: u64,
+    entries: Vec<PackedEntry>,
+    grown: Vec<PathBuf>,
 }
 
 impl Packer<'_> {
-    /// Adds the file, folder or link at `from`.
-    fn add(&mut self, from: &Path, path: &Path) -> anyhow::Result<PackedEntry> {
+    /// Adds the file, folder or link at `from`, which must equal its `first` reading.
+    fn add(&mut self, from: &Path, path: &Path, first: Option<&PackedEntry>) -> anyhow::Result<()> {
         let metadata = fs::symlink_metadata(from)?;
+        let stamp = first.and_then(|first| first.stamp).unwrap_or(WriteStamp::of(&metadata));
+        if stamp.has_grown(&metadata)? {
+            self.grown.push(from.to_owned());
+            std::thread::sleep(GROWTH_PAUSE);
+        }
         let mut header = header_of(&metadata)?;
         let kind = header.entry_type();
         self.tally.add(kind, path)?;
@@ -132,20 +140,23 @@ impl Packer<'_> {
         } else {
             let file = private_file::open(from, OpenOptions::new().read(true))?;
             self.folder.nodes.check(&file)?;
-            self.bytes = self.bytes.saturating_add(metadata.len());
+            self.bytes = self.bytes.saturating_add(stamp.bytes);
             ensure!(
                 self.bytes <= self.folder.bytes_max,
                 "with this file, the folder has more than {} bytes; the limit is \
-                `courier.bundle_bytes_max` in config.toml",
+                `courier.bundle_bytes_max` in config.toml, and --incremental has none",
                 self.folder.bytes_max
             );
-            header.set_size(metadata.len());
-            let mut bytes = EntryBytes { file: file.take(metadata.len()), content: &mut content };
+            header.set_size(stamp.bytes);
+            let mut bytes = EntryBytes { file: file.take(stamp.bytes), content: &mut content };
             self.archive.append_data(&mut header, to, &mut bytes)?;
             ensure!(bytes.file.limit() == 0, ChangedWhileRead);
         }
-        let stamp = (kind != EntryType::Directory).then(|| stamp_of(&metadata));
-        Ok(PackedEntry { content: content.finish(), stamp })
+        let stamp = (kind != EntryType::Directory).then_some(stamp);
+        let entry = PackedEntry { content: content.finish(), stamp };
+        ensure!(first.is_none_or(|first| *first == entry), ChangedWhileRead);
+        self.entries.push(entry);
+        Ok(())
     }
 
     /// Returns the names in a folder that are to be packed, sorted.
@@ -172,7 +183,7 @@ fn header_of(metadata: &Metadata) -> anyhow::Result<Header> {
         kind if kind.is_dir() => (EntryType::Directory, 0o755),
         kind if kind.is_symlink() => (EntryType::Symlink, 0o777),
         kind if kind.is_file() => (EntryType::Regular, attributes.mode() & 0o755),
-        _ => bail!("it is neither a file nor a folder nor a link; leave it out with --exclude"),
+        _ => bail!(UNKNOWN_KIND),
     };
     let mut header = Header::new_gnu();
     header.set_entry_type(kind);

@@ -80,7 +80,7 @@ fn received(received: &ReceivedBundle) -> Vec<String> {
     let ReceivedBundle { carrier, carrier_name, path, inbox_problem, .. } = received;
     let mut place =
         if received.is_stored { path.display().to_string() } else { "dropped".to_owned() };
-    place.extend((!received.is_newest).then_some(" (superseded)"));
+    place.extend(received.mark().map(|mark| format!(" ({mark})")));
     place.extend(inbox_problem.as_ref().map(|problem| format!(" (not in the inbox: {problem})")));
     vec![
         received.id.to_string(),

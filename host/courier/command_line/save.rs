@@ -1,24 +1,28 @@
-//! `courier save`: writes a received bundle to a directory, whole or not at all.
+//! `courier save`: writes a received bundle to a directory, whole or not at all. For an increment,
+//! it writes the folder as far as it is stored, and names the rest.
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail, ensure};
+use compute_folders::{FolderHistory, FolderMerge, IncrementManifest, MergeSite, restore};
 use compute_interface::client::runtime;
-use compute_interface::terminal::{ExitStatus, interrupted, print_error, print_one};
+use compute_interface::terminal::{ExitStatus, print_error, print_one};
 use serde_json::json;
 
-use super::{CourierCommand, CourierNode, CourierSession, NO_REPLY};
+use super::{CourierCommand, CourierNode, CourierSession, NO_REPLY, watch_signals};
 use crate::base::node_files::NodeFiles;
 use crate::base::text::printable;
-use crate::events::{CourierEvent, ReceivedBundle};
-use crate::extract::BundledFile;
+use crate::commands::INTERRUPTED;
+use crate::directory_in;
+use crate::events::CourierEvent;
+use crate::extract::{BundledFile, ExtractedFile, TEMPORARY};
 use crate::file_tree::{PinnedDirectory, TreeLikeness, rename_new};
 use crate::key::{KeyOwner, NodeKey, PublicKey};
-use crate::received_path;
+use crate::store::{CourierStore, StoredIncrement};
+use crate::wire::BundleName;
 
 /// Destination and format of the copy.
 pub struct SaveOptions {
@@ -34,20 +38,37 @@ pub fn save(
     command: CourierCommand,
     options: &SaveOptions,
 ) -> anyhow::Result<ExitStatus> {
-    let Some(CourierEvent::Received(received)) = session.reply(command)? else { bail!(NO_REPLY) };
+    let (node, mut found, mut history) = (session.node, None, FolderHistory::default());
     // The paths of a running node may begin in another directory.
-    let stored = received_path(&session.node.state, &received.bundle);
+    let store = directory_in(&node.state);
+    let mut inbox = None;
+    let on_event = |event| match event {
+        CourierEvent::Increment { id, bundle, is_pruned } => {
+            history.add(id, StoredIncrement::path_in(&store, &bundle, is_pruned), is_pruned);
+        }
+        CourierEvent::InboxOfPeer { path } => {
+            inbox = fs::File::open(path).ok().map(PinnedDirectory)
+        }
+        other => found = Some(other),
+    };
+    session.send(command, on_event, std::future::pending())?;
+    let Some(CourierEvent::Received(received)) = found else { bail!(NO_REPLY) };
     // The command's signals are caught since the request.
-    let (runtime, is_interrupted) = (runtime()?, Arc::new(AtomicBool::new(false)));
-    let is_over = is_interrupted.clone();
-    runtime.spawn(async move {
-        interrupted().await;
-        is_over.store(true, Ordering::Relaxed);
-    });
-    let name = received.name.clone();
-    let saved = BundledFile::open(stored, received.bundle, name, is_interrupted.clone())
-        .and_then(|file| file.unseal(|to| secret_key(to, options.key.as_deref(), session.node)))
-        .and_then(|file| write(file, &received, options));
+    let runtime = runtime()?;
+    let is_interrupted = watch_signals(&runtime);
+    let stored = CourierStore::received_path_in(&store, &received.bundle);
+    let mut status = ExitStatus::Done;
+    let saved = if received.is_increment {
+        write_folder(&stored, history, inbox, options, &is_interrupted, &mut status)
+    } else {
+        BundledFile::open(stored, received.bundle, received.name.clone(), is_interrupted.clone())
+            .and_then(|file| file.unseal(|to| secret_key(to, options.key.as_deref(), node)))
+            .and_then(|file| {
+                write(&file.file_name(&received.id), options, |directory| {
+                    file.extract(directory, received.attributes, |_| Ok(()))
+                })
+            })
+    };
     if saved.is_err() && is_interrupted.load(Ordering::Relaxed) {
         return Ok(ExitStatus::Interrupted);
     }
@@ -65,16 +86,69 @@ pub fn save(
         "bytes": received.bundle.bytes,
         "is_newest": received.is_newest,
     });
-    print_one(session.json, &object, &shown)
+    print_one(session.json, &object, &shown).map(|_| status)
+}
+
+/// The surroundings of a new folder, where only a signal stops an entry.
+struct SaveSite<'a>(&'a AtomicBool);
+
+impl MergeSite for SaveSite<'_> {
+    fn reserve(&mut self, _: u64) -> anyhow::Result<()> {
+        ensure!(!self.0.load(Ordering::Relaxed), INTERRUPTED);
+        Ok(())
+    }
+
+    fn create_kept(&mut self) -> anyhow::Result<PinnedDirectory> {
+        bail!("another file has its name; the file system may ignore case")
+    }
+}
+
+/// Writes a folder as of an increment.
+fn write_folder(
+    increment: &Path,
+    mut history: FolderHistory,
+    inbox: Option<PinnedDirectory>,
+    options: &SaveOptions,
+    is_interrupted: &AtomicBool,
+    status: &mut ExitStatus,
+) -> anyhow::Result<PathBuf> {
+    let manifest = IncrementManifest::read(increment)?;
+    let name: BundleName = manifest.head.name.parse()?;
+    let name = name.file_name();
+    if let Some(copy) = inbox.and_then(|inbox| inbox.open(name).ok()) {
+        history.use_copies_in(copy, u64::MAX)?;
+    }
+    write(name, options, |above| {
+        let new = ExtractedFile::begin(above, name)?;
+        let (_guard, staging) = above.create_unique(TEMPORARY)?;
+        let site = &mut SaveSite(is_interrupted);
+        let mut merge = FolderMerge::new(&mut history, &new.directory, name, &staging, site);
+        let is_whole = restore(&mut merge, &manifest, |path, error| {
+            ensure!(!is_interrupted.load(Ordering::Relaxed), INTERRUPTED);
+            print_error("error", &format_args!("`{}` is not saved: {error:#}", path.display()));
+            *status = ExitStatus::No;
+            Ok(())
+        })?;
+        let lacking = "earlier increments were removed, or have not arrived";
+        ensure!(new.path.exists(), lacking);
+        if !is_whole {
+            print_error(
+                "error",
+                &format_args!("files of `{name}` are missing or older: {lacking}"),
+            );
+            *status = ExitStatus::No;
+        }
+        Ok(new)
+    })
 }
 
 /// Gives the file its name when it is on disk, and returns its path.
 fn write(
-    file: BundledFile,
-    received: &ReceivedBundle,
+    name: &str,
     options: &SaveOptions,
+    extract: impl FnOnce(&PinnedDirectory) -> anyhow::Result<ExtractedFile<'_>>,
 ) -> anyhow::Result<PathBuf> {
-    let path = options.directory.clone().unwrap_or_default().join(file.file_name(&received.id));
+    let path = options.directory.clone().unwrap_or_default().join(name);
     let shown = printable(&path.to_string_lossy());
     let above = options.directory.as_deref().unwrap_or(Path::new("."));
     let directory = PinnedDirectory::create_all(above)
@@ -84,8 +158,8 @@ fn write(
         !NodeFiles::default().has(&path),
         "`{shown}` belongs to a node, and no bundle replaces it; name another directory"
     );
-    let is_folder = file.is_folder();
-    let new = file.extract(&directory, received.attributes, |_| Ok(()))?;
+    let new = extract(&directory)?;
+    let is_folder = new.path.is_dir();
     let context = || format!("cannot create `{shown}`");
     if options.replaces_file && !is_folder {
         fs::rename(&new.path, &path).with_context(context)?;

@@ -63,10 +63,11 @@ impl Screen {
                 self.end = Ok(match summary {
                     summary if summary.interrupted => ExitStatus::Interrupted,
                     // Exported bundles stay pending until their acknowledgement is imported.
-                    summary if summary.pending > summary.exported || summary.dead_lettered > 0 => {
+                    summary if summary.pending > summary.exported => ExitStatus::No,
+                    summary if self.counts_dead && summary.dead > summary.superseded => {
                         ExitStatus::No
                     }
-                    summary if self.counts_dead && summary.dead > 0 => ExitStatus::No,
+                    summary if !self.counts_dead && summary.dead_lettered > 0 => ExitStatus::No,
                     _ => ExitStatus::Done,
                 });
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use compute_interface::client::runtime;
 use compute_interface::event_stream::FollowingFile;
 use compute_interface::terminal::print_error;
@@ -31,6 +31,11 @@ impl Seal {
         };
         let peer = peer.or_else(|| destination.clone());
         let peer = peer.context("a bundle is sealed for one peer; name it with --to")?;
+        ensure!(
+            !arguments.incremental || destination.as_ref() == Some(&peer),
+            "an increment goes directly to its destination, and can be sealed only for that; use \
+            `--to {peer}`, or send without --incremental"
+        );
         let peers = node.peers()?;
         let peer = peers.named(&peer).ok_or(SendError::UnknownPeer(peer))?;
         let opens = runtime()?.block_on(HttpForwarder::new(Duration::ZERO)?.opens_sealed(peer));

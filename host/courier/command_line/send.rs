@@ -1,38 +1,30 @@
 //! `courier send`: checks all arguments, and then gives one bundle after the other to the carrier.
 
+mod incremental;
+
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
+use compute_folders::stamp::{ChangedWhileRead, RETRY_PAUSES};
 use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
 use compute_interface::event_stream::FollowingFile;
-use compute_interface::terminal::{ExitStatus, interrupted, print, print_error};
+use compute_interface::terminal::{ExitStatus, interrupted, print_error};
 
-use super::changes::ChangedWhileRead;
+use super::report::{NotSent, SendReport};
 use super::seal::Seal;
 use super::source::{BundleSource, SourceReading, cannot_read, check_names, is_stdin};
-use super::{CourierNode, NO_REPLY, count, remote, show};
+use super::{CourierNode, NO_REPLY, remote};
 use crate::args::{CourierCommand, SendArguments};
 use crate::base::node_files::NodeFiles;
 use crate::base::process;
-use crate::commands::INTERRUPTED;
-use crate::events::CourierEvent;
+use crate::events::{CourierEvent, listed};
 use crate::key::KeyName;
 use crate::routes::outbox::OutboxReply;
 use crate::send::SentFile;
 use crate::wire::{BundleName, Sender};
 use compute_interface::exclude::ExcludePatterns;
-
-/// Pauses before a changed file is read again. They outlast a program that saves a document.
-const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(200)];
-
-/// Files that one note names. It counts the others.
-const NAMED_MAX: usize = 5;
-
-const AS_ARCHIVE: &str =
-    "a folder is sent as a tar archive, which nodes of the first release do not unpack";
 
 pub fn send(
     mut arguments: SendArguments,
@@ -50,18 +42,26 @@ pub fn send(
         sources.push(source.with_context(|| cannot_read(path))?);
     }
     check_names(&sources)?;
+    let is_file = |it: &&BundleSource| !it.name.as_ref().is_some_and(BundleName::is_folder);
+    if let Some(file) = sources.iter().find(is_file).filter(|_| arguments.incremental) {
+        bail!(
+            "--incremental takes folders, and `{}` is none; send its folder",
+            file.path.display()
+        );
+    }
     let mut sending = SendSession {
         node,
         seal: Seal::of(&arguments, node)?,
         arguments,
-        patterns,
-        nodes,
+        patterns: &patterns,
+        nodes: &nodes,
         carrier: None,
         interrupted: Box::pin(interrupted()),
         report: SendReport {
             json,
             is_list,
             excluded: (given - paths.len()) as u64,
+            grown: Vec::new(),
             notes: BTreeMap::new(),
             status: ExitStatus::Done,
             printed: Ok(()),
@@ -131,8 +131,8 @@ struct SendSession<'a> {
     node: &'a CourierNode<'a>,
     arguments: SendArguments,
     seal: Option<Seal>,
-    patterns: ExcludePatterns,
-    nodes: NodeFiles,
+    patterns: &'a ExcludePatterns,
+    nodes: &'a NodeFiles,
     /// Opened for the first bundle.
     carrier: Option<BlockingClient>,
     /// One listener for all files, so that a signal between two of them is not lost.
@@ -140,21 +140,16 @@ struct SendSession<'a> {
     report: SendReport,
 }
 
-/// The reason why a file has no receipt.
-enum NotSent {
-    /// Other files can still be sent.
-    File(anyhow::Error),
-    /// Other files would fail too.
-    Carrier(anyhow::Error),
-    Interrupted,
-}
-
 impl SendSession<'_> {
     fn send_all(&mut self, sources: &[BundleSource]) {
         let mut unsent = Vec::new();
         let mut rest = sources.iter();
         while let Some(source) = rest.next() {
-            let Err(failure) = self.send_with_retries(source) else { continue };
+            let sent = match self.arguments.incremental {
+                true => self.send_increments(source),
+                false => self.send_with_retries(source),
+            };
+            let Err(failure) = sent else { continue };
             self.report.failed(&failure);
             unsent.push(source.path.clone());
             if !matches!(failure, NotSent::File(_)) {
@@ -187,8 +182,22 @@ impl SendSession<'_> {
 
     fn send_once(&mut self, source: &BundleSource) -> Result<(), NotSent> {
         let unread = |error: anyhow::Error| NotSent::File(error.context(cannot_read(&source.path)));
-        let SourceReading { mut bundle, file, failure, excluded } =
-            source.read(&self.patterns, &self.nodes, self.node).map_err(unread)?;
+        let SourceReading { bundle, file, end, excluded, grown } =
+            source.read(self.patterns, self.nodes, self.node).map_err(unread)?;
+        let sent = self.send_bundle(source, file, bundle);
+        let has_grown = end.lock().take().transpose().map_err(unread)? == Some(true);
+        sent?;
+        self.report.grown.extend(grown.into_iter().chain(has_grown.then(|| source.path.clone())));
+        self.report.excluded += excluded;
+        self.note_whole(source).map_err(NotSent::Carrier)
+    }
+
+    fn send_bundle(
+        &mut self,
+        source: &BundleSource,
+        file: SentFile,
+        mut bundle: FollowingFile,
+    ) -> Result<(), NotSent> {
         let file = SentFile { again: self.arguments.again, ..file };
         let mut request =
             SendArguments { name: source.name.clone(), file, ..self.arguments.clone() };
@@ -196,9 +205,6 @@ impl SendSession<'_> {
             bundle = seal.around(bundle, &mut request).map_err(NotSent::Carrier)?;
         }
         let reply = self.upload(request.clone(), bundle).map_err(|mut error| {
-            if let Some(cause) = failure.lock().take() {
-                return unread(cause);
-            }
             if self.report.is_list {
                 error = error.context(format!("cannot send `{}`", source.path.display()));
             }
@@ -210,7 +216,6 @@ impl SendSession<'_> {
             }
         })?;
         self.report.sent(source, &request, &reply.ok_or(NotSent::Interrupted)?);
-        self.report.excluded += excluded;
         Ok(())
     }
 
@@ -220,112 +225,42 @@ impl SendSession<'_> {
         request: SendArguments,
         bundle: FollowingFile,
     ) -> anyhow::Result<Option<OutboxReply>> {
-        let BlockingClient { runtime, client } = &*match (&mut self.carrier, &request.on) {
-            (Some(carrier), _) => carrier,
-            (closed, Some(on)) => closed.insert(BlockingClient::remote(&self.node.state, on)?),
-            (closed, None) => closed.insert((self.node.open)()?),
-        };
+        let BlockingClient { runtime, client } = opened(&mut self.carrier, self.node, &request)?;
         if request.on.is_some() {
             return runtime.block_on(remote::send(client, request, bundle)).map(Some);
         }
+        let request = CourierCommand::Send(Box::new(request));
         runtime.block_on(async {
             tokio::select! {
                 biased;
                 () = &mut self.interrupted, if matches!(client, NodeClient::Socket(_)) => Ok(None),
-                sent = send_to_own_node(client, request, bundle) => sent.map(Some),
+                sent = send_to_own_node(client, request, bundle) => Ok(Some(sent?.into())),
             }
         })
     }
 }
 
+fn opened<'a>(
+    carrier: &'a mut Option<BlockingClient>,
+    node: &CourierNode<'_>,
+    arguments: &SendArguments,
+) -> anyhow::Result<&'a BlockingClient> {
+    Ok(match (carrier, &arguments.on) {
+        (Some(carrier), _) => carrier,
+        (closed, Some(on)) => closed.insert(BlockingClient::remote(&node.state, on)?),
+        (closed, None) => closed.insert((node.open)()?),
+    })
+}
+
 async fn send_to_own_node(
     client: &NodeClient,
-    request: SendArguments,
+    request: CourierCommand,
     bundle: FollowingFile,
-) -> anyhow::Result<OutboxReply> {
-    let (request, mut sent) = (CourierCommand::Send(Box::new(request)), None);
+) -> anyhow::Result<CourierEvent> {
+    let mut sent = None;
     match client.follow(&request, bundle, |event| sent = Some(event)).await {
         Err(ApiError::Refused(it)) if it.code == "malformed" => bail!(ApiError::NotUnderstood),
         ended => ended?,
     }
-    Ok(sent.context(NO_REPLY)?.into())
-}
-
-/// Output of the command. Ids and errors are printed at once, and each note once at the end.
-struct SendReport {
-    json: bool,
-    /// True if messages name their files.
-    is_list: bool,
-    excluded: u64,
-    /// The files of each note, by its kind and text.
-    notes: BTreeMap<(&'static str, String), Vec<PathBuf>>,
-    status: ExitStatus,
-    /// The files are sent even if no one reads their ids.
-    printed: anyhow::Result<()>,
-}
-
-impl SendReport {
-    fn sent(&mut self, source: &BundleSource, request: &SendArguments, reply: &OutboxReply) {
-        let show::Table::Noted(id, destination) = show::text(&reply.sent) else { return };
-        let mut note = |kind, text: &str| {
-            self.notes.entry((kind, text.to_owned())).or_default().push(source.path.clone());
-        };
-        if source.name.as_ref().is_some_and(BundleName::is_folder) {
-            note("note", AS_ARCHIVE);
-        }
-        if let Some(reason) = remote::dropped_as_repeat(reply, request) {
-            print_error("error", &format_args!("`{}`: {reason}", source.path.display()));
-            self.status = self.status.max(ExitStatus::No);
-        } else {
-            if !self.json {
-                note("note", &destination);
-            }
-            if !reply.keeps_versions && request.name.is_some() {
-                note("warning", remote::KEEPS_NO_VERSIONS);
-            }
-        }
-        let mut object = serde_json::json!(reply);
-        object["file"] = source.path.to_string_lossy().into();
-        self.print(&if self.json { object.to_string() } else { id });
-    }
-
-    fn failed(&mut self, failure: &NotSent) {
-        if let NotSent::File(error) | NotSent::Carrier(error) = failure {
-            self.status = ExitStatus::Error;
-            return print_error("error", &format_args!("{error:#}"));
-        }
-        self.status = ExitStatus::Interrupted;
-        if self.json {
-            let problem = CourierEvent::Problem { what: INTERRUPTED.to_owned() };
-            self.print(&serde_json::json!(problem).to_string());
-        } else {
-            print_error("error", &INTERRUPTED);
-        }
-    }
-
-    fn print(&mut self, line: &str) {
-        if self.printed.is_ok() {
-            self.printed = print(format!("{line}\n").as_bytes());
-        }
-    }
-
-    fn print_notes(&self) {
-        for ((kind, text), paths) in &self.notes {
-            let files = if self.is_list { listed(paths) + ": " } else { String::new() };
-            print_error(kind, &(files + text.as_str()));
-        }
-        if self.excluded > 0 {
-            let noun = if self.excluded == 1 { "file or folder" } else { "files or folders" };
-            print_error("note", &format_args!("excluded {} {noun}", count(self.excluded)));
-        }
-    }
-}
-
-fn listed(paths: &[PathBuf]) -> String {
-    let named = paths.iter().take(NAMED_MAX).map(|path| format!("`{}`", path.display()));
-    let named = named.collect::<Vec<_>>().join(", ");
-    match paths.len().saturating_sub(NAMED_MAX) {
-        0 => named,
-        more => format!("{named} and {} more", count(more as u64)),
-    }
+    sent.context(NO_REPLY)
 }

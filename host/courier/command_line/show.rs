@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use super::count;
 use crate::base::text::printable;
 use crate::base::time::timestamp;
-use crate::events::{Acknowledged, CourierEvent, PeerLine, ReceivedBundle, Rewards, SendStatus};
+use crate::events::{
+    Acknowledged, CourierEvent, PeerLine, PruneTotals, ReceivedBundle, Rewards, SendStatus,
+};
 use crate::key::{KeyOwner, KnownKeys, PublicKey};
 use crate::store::FsckReport;
 use crate::wire::{Acknowledgement, BundleName, Receipt, ReceiptState};
@@ -47,9 +49,7 @@ pub fn text(event: &CourierEvent) -> Table {
             };
             let before = match was {
                 SendStatus::New | SendStatus::Pending => String::new(),
-                SendStatus::Dead => {
-                    format!("; it was dead; `node courier retry {id}` tries it again")
-                }
+                SendStatus::Dead => "; it was dead".to_owned(),
                 SendStatus::Acknowledged => {
                     "; it was acknowledged before; --again repeats it".to_owned()
                 }
@@ -91,7 +91,17 @@ pub fn text(event: &CourierEvent) -> Table {
             return Table::Noted(invitation.clone(), note);
         }
         CourierEvent::InvitationWithdrawn { name } => format!("withdrew the invitation for {name}"),
-        CourierEvent::AcknowledgementBytes { .. } => return Table::Nothing,
+        CourierEvent::PrunedBundle { id, bytes, name } => {
+            printable(format!("{id}  {}  {}", HumanBytes(*bytes), column(name.as_ref())).trim_end())
+        }
+        CourierEvent::PrunedFiles { path, bytes, .. } => {
+            printable(&format!("{path}  {}", HumanBytes(*bytes)))
+        }
+        CourierEvent::Pruned(totals) => return pruned(totals),
+        CourierEvent::AcknowledgementBytes { .. }
+        | CourierEvent::InboxOfPeer { .. }
+        | CourierEvent::FolderBegun { .. }
+        | CourierEvent::Increment { .. } => return Table::Nothing,
     };
     Table::Line(line)
 }
@@ -119,6 +129,23 @@ fn flush(event: &FlushEvent) -> Table {
         ),
         FlushEvent::NoRoute { reason, .. } => Table::Aside("error", reason.clone()),
     }
+}
+
+fn pruned(totals: &PruneTotals) -> Table {
+    let PruneTotals { bundles, files, bytes, only_copy_bytes, dry_run } = *totals;
+    let line = format!(
+        "{} {}; bundles: {}, kept files: {}",
+        if dry_run { "would free" } else { "freed" },
+        HumanBytes(bytes),
+        count(bundles),
+        count(files)
+    );
+    if only_copy_bytes == 0 {
+        return Table::Line(line);
+    }
+    let reason = "because the inbox has no other copy of their files; --versions removes former \
+        versions, and --force all";
+    Table::Noted(line, format!("{} stay, {reason}", HumanBytes(only_copy_bytes)))
 }
 
 fn summed_up(summary: &Summary) -> String {
@@ -150,6 +177,9 @@ fn summed_up(summary: &Summary) -> String {
     if *dead > *dead_lettered {
         let before = count(*dead - *dead_lettered);
         parts.push(format!("{before} already dead; `node courier retry --dead` tries them again"));
+    }
+    if summary.superseded > 0 {
+        parts.push(format!("{} of the dead superseded", count(summary.superseded)));
     }
     if *pending > 0 {
         let due = summary
@@ -212,14 +242,13 @@ fn received_line(received: &ReceivedBundle) -> String {
         is_stored,
         path,
         name,
-        is_newest,
         ..
     } = received;
     let by = carrier_name.as_ref().map_or(carrier.as_str(), |name| name.as_str());
     let place = if *is_stored { path.display().to_string() } else { "dropped".to_owned() };
     let (stored, bytes) = (timestamp(*stored_ms), HumanBytes(bundle.bytes));
     let name = column(name.as_ref());
-    let age = if *is_newest { "" } else { "(superseded)  " };
+    let age = received.mark().map_or_else(String::new, |mark| format!("({mark})  "));
     printable(&format!("{id}  {bytes}  {sender} by {by}  {stored}  {name}{age}{place}"))
 }
 

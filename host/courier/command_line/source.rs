@@ -11,7 +11,7 @@ use compute_interface::event_stream::FollowingFile;
 use compute_interface::terminal::print_error;
 
 use super::CourierNode;
-use super::changes::{ReadFailureSlot, SteadyFile};
+use super::changes::{ReadingEnd, SteadyFile};
 use super::folder::FolderToPack;
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
@@ -39,9 +39,11 @@ enum BundleSourceKind {
 pub struct SourceReading {
     pub bundle: FollowingFile,
     pub file: SentFile,
-    pub failure: ReadFailureSlot,
+    pub end: ReadingEnd,
     /// Number of excluded entries of a folder.
     pub excluded: u64,
+    /// The files of a folder that have grown meanwhile.
+    pub grown: Vec<PathBuf>,
 }
 
 pub fn is_stdin(path: &Path) -> bool {
@@ -108,20 +110,20 @@ impl BundleSource {
         nodes: &NodeFiles,
         node: &CourierNode<'_>,
     ) -> anyhow::Result<SourceReading> {
-        let (mut sent, failure) = (SentFile::default(), ReadFailureSlot::default());
-        let mut excluded = 0;
+        let (mut sent, end) = (SentFile::default(), ReadingEnd::default());
+        let (mut excluded, mut grown) = (0, Vec::new());
         let bundle: FollowingFile = match self.kind {
             BundleSourceKind::Pipe => Box::new(tokio::io::stdin()),
             BundleSourceKind::Redirected(start) => {
                 let file = stdin()?;
                 let metadata = file.metadata()?;
-                SteadyFile::new(file, start, &metadata)?.into_bundle(failure.clone())
+                SteadyFile::new(file, start, &metadata)?.into_bundle(end.clone())
             }
             BundleSourceKind::File => {
                 let file = open(&self.path, nodes)?;
                 let metadata = file.metadata()?;
                 sent.attributes = FileAttributes::of(&metadata);
-                SteadyFile::new(file, 0, &metadata)?.into_bundle(failure.clone())
+                SteadyFile::new(file, 0, &metadata)?.into_bundle(end.clone())
             }
             BundleSourceKind::Folder => {
                 let name = self.name.as_ref().map_or("", BundleName::file_name);
@@ -131,11 +133,11 @@ impl BundleSource {
                 let packed = folder.pack(&archive)?;
                 archive.rewind()?;
                 sent.content = Some(packed.content);
-                excluded = packed.excluded;
+                (excluded, grown) = (packed.excluded, packed.grown);
                 Box::new(tokio::fs::File::from_std(archive))
             }
         };
-        Ok(SourceReading { bundle, file: sent, failure, excluded })
+        Ok(SourceReading { bundle, file: sent, end, excluded, grown })
     }
 }
 

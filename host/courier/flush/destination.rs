@@ -6,7 +6,9 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::FlushMode;
+use super::window::{UploadWindow, WindowSlot};
 use crate::Peer;
+use crate::attempt::{AttemptOutcome, EndedAttempt};
 use crate::circuit_breaker::{AttemptKind, CircuitBreaker};
 use crate::store::{BreakerRecord, DestinationTag};
 use crate::wire::{CourierFileId, Receipt, ReceiptId};
@@ -19,7 +21,8 @@ pub(super) struct DestinationQueue {
     /// pass.
     pub(super) cursor: Option<Option<(u64, ReceiptId)>>,
     pub(super) page: VecDeque<Receipt>,
-    pub(super) in_flight: HashMap<ReceiptId, AttemptKind>,
+    pub(super) in_flight: HashMap<ReceiptId, (AttemptKind, WindowSlot)>,
+    window: UploadWindow,
     /// The files of these attempts. Their versions go one by one, because a former node orders them
     /// by arrival.
     files: HashSet<CourierFileId>,
@@ -45,6 +48,7 @@ impl DestinationQueue {
             cursor,
             page: VecDeque::new(),
             in_flight: HashMap::new(),
+            window: UploadWindow::default(),
             files: HashSet::new(),
             check_at_ms: 0,
         }
@@ -52,22 +56,29 @@ impl DestinationQueue {
 
     /// Records the start of an attempt, or returns false if the receipt must wait for another one.
     pub(super) fn begin(&mut self, receipt: &Receipt, kind: AttemptKind) -> bool {
-        if receipt.version.is_some_and(|version| !self.files.insert(version.file)) {
+        let file = receipt.version.map(|version| version.file);
+        let is_free = !self.in_flight.contains_key(&receipt.id)
+            && file.is_none_or(|file| !self.files.contains(&file));
+        let Some(slot) = is_free.then(|| self.window.begin(receipt.bundle.bytes)).flatten() else {
             self.page.push_front(receipt.clone());
             return false;
-        }
-        self.in_flight.insert(receipt.id, kind);
+        };
+        self.files.extend(file);
+        self.in_flight.insert(receipt.id, (kind, slot));
         true
     }
 
     /// Records the end of an attempt, and returns its kind.
-    pub(super) fn end(&mut self, receipt: &Receipt) -> Option<AttemptKind> {
+    pub(super) fn end(&mut self, receipt: &Receipt, ended: &EndedAttempt) -> Option<AttemptKind> {
         if let Some(version) = receipt.version {
             self.files.remove(&version.file);
         }
         // Check again for receipts that were postponed.
         self.check_at_ms = 0;
-        self.in_flight.remove(&receipt.id)
+        let (kind, slot) = self.in_flight.remove(&receipt.id)?;
+        let has_arrived = matches!(ended.outcome, AttemptOutcome::Forwarded { .. });
+        self.window.end(slot, has_arrived.then_some(ended.took));
+        Some(kind)
     }
 
     /// Returns the kind of an attempt that may start now, if any.

@@ -68,7 +68,7 @@ impl TestCourier {
     fn new(clock: fn() -> u64) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let signer = Arc::new(Signer::new(NodeKey::from_secret([1; 32])));
-        let settings = Settings { expires_ms: 7 * DAY_MS, ..Settings::default() };
+        let settings = Settings { expires_ms: Some(7 * DAY_MS), ..Settings::default() };
         let courier = Arc::new(Courier::open(directory.path(), signer, settings, clock).unwrap());
         Self { _directory: directory, courier, destination: Arc::default() }
     }

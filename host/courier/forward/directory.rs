@@ -9,6 +9,7 @@
 //! | `<carrier>-<id>.version`  | the signed version of that file                                  |
 //! | `<carrier>-<id>.delivery` | the signed delivery (`label.rs`); written last                   |
 //! | `<carrier>-<id>.confirm`  | the confirmation of the version, written by the destination      |
+//! | `<carrier>-<id>.status`   | the status, if the destination has one                           |
 //! | `<carrier>-<id>.ack`      | the acknowledgement's bytes, written by the destination          |
 //!
 //! Each file is written under a temporary name, with `.part` behind its own, flushed, and renamed;
@@ -39,14 +40,15 @@ use crate::key::Signature;
 use crate::proof::Blob;
 use crate::storage::if_exists;
 use crate::wire::{
-    ACKNOWLEDGEMENT_BYTES_MAX, Acknowledgement, CONFIRMATION_BYTES_MAX, Delivery,
-    SIGNED_NAME_BYTES_MAX, SIGNED_VERSION_BYTES_MAX,
+    ACKNOWLEDGEMENT_BYTES_MAX, CONFIRMATION_BYTES_MAX, Delivery, SIGNED_NAME_BYTES_MAX,
+    SIGNED_VERSION_BYTES_MAX, STATUS_BYTES_MAX,
 };
 
 const BUNDLE: &str = "bundle";
 const NAME: &str = "name";
 const VERSION: &str = "version";
 const CONFIRMATION: &str = "confirm";
+const STATUS: &str = "status";
 const DELIVERY: &str = "delivery";
 const ACKNOWLEDGEMENT: &str = "ack";
 
@@ -102,10 +104,9 @@ fn export(directory: &Path, outbound: OutboundBundle) -> Result<ForwardOutcome, 
     let OutboundBundle { delivery, signature, name: signed_name, version, content, .. } = outbound;
     let name = ExportName::of(&delivery);
     // An invalid acknowledgement is ignored, because anybody can write to the directory.
-    if let Ok(reply) = read_reply(&name.path(directory, ACKNOWLEDGEMENT))
-        && Acknowledgement::from_bytes(&reply.acknowledgement)
-            .is_ok_and(|acknowledgement| acknowledgement.answers(&delivery))
-    {
+    let mut reply = read_reply(&name.path(directory, ACKNOWLEDGEMENT)).ok();
+    reply.take_if(|reply| !reply.delivery().is_ok_and(|it| it.is_same(&delivery)));
+    if let Some(reply) = reply.take_if(|reply| reply.status.is_none()) {
         return Ok(ForwardOutcome::Acknowledged(reply));
     }
     let bundle = name.path(directory, BUNDLE);
@@ -120,7 +121,8 @@ fn export(directory: &Path, outbound: OutboundBundle) -> Result<ForwardOutcome, 
             write(&path, &bytes).map_err(ReadFault::Io)?;
         }
     }
-    Ok(ForwardOutcome::Exported)
+    // With a status, the receipt may stay, and its bundle must travel again.
+    Ok(reply.map_or(ForwardOutcome::Exported, ForwardOutcome::Acknowledged))
 }
 
 /// Returns whether exactly this bundle exists already.
@@ -243,11 +245,12 @@ fn read_optional(path: &Path, bytes_max: usize) -> Result<Option<Vec<u8>>, Direc
     }
 }
 
-/// Reads the acknowledgement at `path`, and the confirmation beside it.
+/// Reads the acknowledgement at `path`, and the statements beside it.
 fn read_reply(path: &Path) -> Result<SignedReply, DirectoryError> {
     Ok(SignedReply {
         acknowledgement: read(path, ACKNOWLEDGEMENT_BYTES_MAX)?,
         confirmation: read_optional(&path.with_extension(CONFIRMATION), CONFIRMATION_BYTES_MAX)?,
+        status: read_optional(&path.with_extension(STATUS), STATUS_BYTES_MAX)?,
     })
 }
 
@@ -345,6 +348,10 @@ pub fn write_acknowledgement(
     if let Some(confirmation) = &reply.confirmation {
         write(CONFIRMATION, confirmation)?;
     }
+    match &reply.status {
+        Some(status) => write(STATUS, status)?,
+        None => remove(&name.path(directory, STATUS))?,
+    }
     write(ACKNOWLEDGEMENT, &reply.acknowledgement)
 }
 
@@ -352,12 +359,15 @@ pub fn write_acknowledgement(
 /// removed first, because an import would read it. The acknowledgement is removed last, so that the
 /// rest is found again after a crash. Missing files are no error.
 pub fn clear(directory: &Path, name: &ExportName) -> Result<(), DirectoryError> {
-    for extension in [DELIVERY, NAME, VERSION, BUNDLE, CONFIRMATION, ACKNOWLEDGEMENT] {
+    for extension in [DELIVERY, NAME, VERSION, BUNDLE, CONFIRMATION, STATUS, ACKNOWLEDGEMENT] {
         let path = name.path(directory, extension);
-        for path in [&part_of(&path), &path] {
-            if_exists(std::fs::remove_file(path)).map_err(|cause| io_at(path, cause))?;
-        }
+        remove(&part_of(&path))?;
+        remove(&path)?;
         private_file::sync_directory_of(&path).map_err(|cause| io_at(&path, cause))?;
     }
     Ok(())
+}
+
+fn remove(path: &Path) -> Result<(), DirectoryError> {
+    if_exists(std::fs::remove_file(path)).map(drop).map_err(|cause| io_at(path, cause))
 }

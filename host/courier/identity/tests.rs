@@ -1,6 +1,8 @@
 //! Model test of the promise: after a send and a complete flush, the destination has these bytes
 //! under this name, as the newest version.
 
+mod folders;
+
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -89,7 +91,7 @@ impl ModelNode {
                 acknowledgement
             }
         };
-        Some(SignedReply { acknowledgement, confirmation: courier.confirm(delivery).unwrap() })
+        Some(courier.reply(delivery, acknowledgement).unwrap())
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_folders::rules::{check_replaceable, is_of_node};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::space::InboxReservation;
@@ -12,7 +13,7 @@ use super::{KEPT, STAGING};
 use crate::base::node_files::NodeFiles;
 use crate::base::time::timestamp;
 use crate::extract::TEMPORARY;
-use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, TreeLikeness, rename_new, walk};
+use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, TreeLikeness, rename_new};
 use crate::key::KeyName;
 use crate::storage::if_exists;
 
@@ -28,7 +29,7 @@ pub struct InboxDirectory {
 /// The place of a bundle: `PEER/NAME`.
 pub struct InboxPlace<'a> {
     inbox: &'a InboxDirectory,
-    directory: PinnedDirectory,
+    pub directory: PinnedDirectory,
     peer: &'a str,
     name: &'a str,
 }
@@ -64,7 +65,7 @@ impl InboxDirectory {
         Ok(Self { root, staging, state: std::path::absolute(state)?, nodes })
     }
 
-    /// Returns the place of a bundle, unless it would create or replace a file of a node there.
+    /// Returns the place of a bundle, unless its peer's directory belongs to a node.
     pub fn place<'a>(&'a self, peer: &'a KeyName, name: &'a str) -> anyhow::Result<InboxPlace<'a>> {
         let peer = peer.as_str();
         let directory = subdirectory(&self.root, peer, SHARED)?;
@@ -75,19 +76,31 @@ impl InboxDirectory {
             !is_of_node(&directory, &self.nodes) && !self.state.ancestors().any(is_here),
             "`{peer}` in the inbox has the data of a node; name another inbox"
         );
-        let mut check = |path: &Path, metadata: &fs::Metadata| {
-            if (metadata.is_file() || metadata.is_dir()) && self.nodes.has(path) {
-                return Err(io::Error::other("it has the data or a secret of a node; move it"));
-            }
-            Ok(())
-        };
-        walk(&directory.join(name), &mut check)
-            .with_context(|| format!("cannot replace `{peer}/{name}`"))?;
         Ok(InboxPlace { inbox: self, directory, peer, name })
     }
 }
 
 impl InboxPlace<'_> {
+    pub fn check_replaceable(&self) -> anyhow::Result<()> {
+        check_replaceable(&self.directory.join(self.name), &self.inbox.nodes)
+            .with_context(|| format!("cannot replace `{}/{}`", self.peer, self.name))
+    }
+
+    /// Creates `.kept/PEER/TIME-ID`. Returns it, and a function that removes it if it is empty.
+    pub fn create_kept(
+        &self,
+        reservation: &mut InboxReservation<'_>,
+        now_ms: u64,
+    ) -> anyhow::Result<(PinnedDirectory, impl FnOnce() + use<>)> {
+        reservation.add_entry(0)?;
+        let all = subdirectory(&self.inbox.root, KEPT, PRIVATE)?;
+        let copies = subdirectory(&all, self.peer, PRIVATE).context(KEPT)?;
+        let (guard, kept) = copies.create_unique(&kept_prefix(now_ms)).context(KEPT)?;
+        copies.flush()?;
+        let name = guard.keep().file_name().unwrap_or_default().to_owned();
+        Ok((kept, move || drop(fs::remove_dir(copies.join(name)))))
+    }
+
     /// Moves `new` here, and returns when its name is on disk.
     pub fn fill(
         &self,
@@ -101,17 +114,9 @@ impl InboxPlace<'_> {
             rename_new(new, &path).with_context(context)?;
             reservation.commit();
         } else if TreeLikeness::of(new, &path) != TreeLikeness::Identical {
-            reservation.add_entry(0)?;
-            let all = subdirectory(&self.inbox.root, KEPT, PRIVATE)?;
-            let copies = subdirectory(&all, self.peer, PRIVATE).context(KEPT)?;
-            // FAT and SMB allow no colon.
-            let prefix = format!("{}-", timestamp(now_ms)).replace(':', "");
-            let (guard, kept) = copies.create_unique(&prefix).with_context(context)?;
-            copies.flush()?;
-            let kept_path = guard.keep();
+            let (kept, remove_if_empty) = self.create_kept(&mut reservation, now_ms)?;
             if let Err(error) = replace(new, &path, &kept.join(self.name)) {
-                // This removes only an empty directory.
-                let _ = fs::remove_dir(kept_path);
+                remove_if_empty();
                 return Err(error).with_context(context);
             }
             reservation.commit();
@@ -119,6 +124,11 @@ impl InboxPlace<'_> {
         }
         Ok(self.directory.flush()?)
     }
+}
+
+/// Returns the start of the name of a directory in `.kept`. FAT and SMB allow no colon.
+pub fn kept_prefix(unix_ms: u64) -> String {
+    format!("{}-", timestamp(unix_ms)).replace(':', "")
 }
 
 /// Moves `path` to `kept`, and `new` to `path`. The former file is never among the temporary ones,
@@ -141,9 +151,4 @@ fn subdirectory(above: &PinnedDirectory, name: &str, mode: u32) -> anyhow::Resul
         }
         opened => opened.with_context(|| format!("cannot open `{name}` in the inbox")),
     }
-}
-
-/// Returns whether a directory is a data directory, or among the node's files in one.
-fn is_of_node(directory: &PinnedDirectory, nodes: &NodeFiles) -> bool {
-    nodes.has(&directory.join("")) || nodes.has(&directory.join("state"))
 }

@@ -22,7 +22,7 @@ const BLOCK_BYTES: u64 = 4 << 10;
 pub enum InboxShortage {
     #[error(
         "`{peer}` would exceed its share of the inbox; remove files from `{peer}` or \
-        `{KEPT}/{peer}` there, or raise `courier.{key}` in config.toml"
+        `{KEPT}/{peer}` there, use `node courier prune`, or raise `courier.{key}` in config.toml"
     )]
     Quota { peer: KeyName, key: &'static str },
     #[error("the disk of the inbox has no room beside `store.reserve_bytes`; free some space")]

@@ -137,7 +137,7 @@ pub async fn send(
     request: Request,
 ) -> Result<Json<OutboxReply>, HttpProblem> {
     caller.require(Permission::Send)?;
-    let (tenant, longest_ms) = (caller.tenant, courier.settings().expires_ms);
+    let (tenant, longest_ms) = (caller.tenant, courier.settings().token_expires_ms());
     if expires_in_ms.is_some_and(|wanted| wanted > longest_ms) {
         let detail = format!("this node keeps a bundle for at most {longest_ms} ms; ask for less");
         return Err(HttpProblem::malformed(detail));
@@ -151,7 +151,7 @@ pub async fn send(
     let file = file_of(request.headers(), &tenant)?;
     let (_request, mut memory) = (pools.runs.reserve(&tenant, 1)?, pools.memory_of(&tenant)?);
     let (order, settings) = (market.order_of(&tenant), courier.settings().clone());
-    let begin = move || courier.begin_send(sender, Some(to), expires_in_ms);
+    let begin = move || courier.begin_send(sender, Some(to), expires_in_ms.or(Some(longest_ms)));
     let upload = pools.on_disk(&tenant, begin).await??.with_name(name).with_file(file).of_token();
     let upload = TokenUpload { upload, pools, tenant, bytes: 0, shares: Vec::new() };
     let finish = move |staged: TokenUpload| {
@@ -187,7 +187,7 @@ fn file_of(headers: &HeaderMap, tenant: &Tenant) -> Result<SentFile, HttpProblem
     let token = tenant.token().unwrap_or(Tenant::LOCAL).as_bytes();
     let content = header::<Digest>(headers, CONTENT_HEADER, "64 hexadecimal digits")?
         .map(|claim| Digest::in_domain(CLAIM_DOMAIN, &[&claim.as_bytes()[..], token].concat()));
-    Ok(SentFile { attributes, content, sealed_name: None, again: flag(AGAIN_HEADER)? })
+    Ok(SentFile { attributes, content, again: flag(AGAIN_HEADER)?, ..SentFile::default() })
 }
 
 fn header<T: FromStr>(all: &HeaderMap, name: &str, rule: &str) -> Result<Option<T>, HttpProblem> {
@@ -219,7 +219,9 @@ impl From<SendError> for HttpProblem {
                 let detail = "the courier's queue has no room for this bundle; send it later";
                 Self::new(429, "busy", detail).after(Some(Self::BUSY_RETRY))
             }
-            SendError::Expired | SendError::TooManyHops => Self::malformed(error.to_string()),
+            SendError::Expired | SendError::TooManyHops | SendError::Increment => {
+                Self::malformed(error.to_string())
+            }
             SendError::Storage(cause) => of_storage("storage_failed", cause),
             SendError::Store(cause) => Self::of_host("storage_failed", cause),
         }

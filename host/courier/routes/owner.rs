@@ -133,7 +133,7 @@ async fn execute_here(
                 Arc::new(opened.map_err(|error| failure(format_args!("{error:#}")))?)
             }
         };
-        if matches!(request, CourierCommand::Send(_)) {
+        if matches!(request, CourierCommand::Send(_) | CourierCommand::BeginFolder { .. }) {
             kept.get_or_init(|| KeptCourier { courier: courier.clone(), _extensions: extensions });
         }
         execute(&courier, request, bundle, reply, interrupted()).await.map_err(command_failure)

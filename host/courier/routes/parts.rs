@@ -92,6 +92,8 @@ pub async fn offset(
             content_type = "application/vnd.compute-host.acknowledgement",
             description = "The bundle is complete and stored; the response is the \
                 acknowledgement."),
+        (status = 202, description = "The bundle is an increment that refers to content which \
+            this node lacks. The signed header `Courier-Status` tells what it has."),
         (status = 204, description = "The part is on disk, and the bundle is not complete.",
             headers(("Upload-Offset" = u64, description = "Number of bytes on disk."))),
         (status = 403, description = "The carrier is not a peer of this node, or its signature \

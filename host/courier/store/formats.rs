@@ -1,6 +1,7 @@
 //! Tests of the record formats in data directories: each kind of record keeps the bytes of its
 //! versions.
 
+use compute_folders::{IncrementSpan, SentFolder};
 use data_encoding::HEXLOWER;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -14,8 +15,8 @@ use crate::digest::Digest;
 use crate::key::NodeKey;
 use crate::proof::Blob;
 use crate::wire::{
-    Acknowledgement, BundleName, BundleVersion, CourierFileId, Delivery, FileAttributes, Receipt,
-    ReceiptState, SentVersion,
+    Acknowledgement, BundleName, BundleStatus, BundleVersion, CourierFileId, Delivery,
+    FileAttributes, Receipt, ReceiptState, STATUS_BYTES_MAX, SentVersion,
 };
 
 const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/vectors/courier-records-");
@@ -36,6 +37,7 @@ fn receipt(state: ReceiptState) -> Receipt {
         last_error: (state == ReceiptState::Dead).then(|| "no".to_owned()),
         name: None,
         version: None,
+        increment: None,
     }
 }
 
@@ -58,6 +60,7 @@ fn received() -> Received {
         is_stored: true,
         name: None,
         version: None,
+        increment: None,
     }
 }
 
@@ -175,13 +178,49 @@ fn versions_of_files_keep_their_bytes() {
         newest: Some(newest),
     });
     let delivery = Delivery::of(&receipt, destination.public(), carrier.public());
-    let stated = BundleVersion { name, order, newest, attributes };
+    let stated = BundleVersion { name, order, newest, attributes, increment: None };
     let written = [
         named_line("receipt", &receipt),
         named_line("received", &received),
         line("details", &AckDetails { is_repeat: true, version }),
         format!("statement {}\n", HEXLOWER.encode(&stated.sign(&delivery, &carrier))),
-        format!("confirmation {}\n", HEXLOWER.encode(&stated.confirm(delivery, 9, &destination))),
+        format!(
+            "confirmation {}\n",
+            HEXLOWER.encode(&stated.clone().confirm(delivery.clone(), 9, &destination))
+        ),
     ];
     compare("v3", &written.concat());
+
+    let (span, mut sent) = (IncrementSpan { first: 6, last: 8 }, SentFolder::default());
+    sent.expect(span);
+    sent.report.add(span, true, Some(2));
+    let increment = Some(span);
+    let stated = BundleVersion { increment, ..stated };
+    let status = BundleStatus { is_unpublished: true, report: Some(sent.report.clone()) };
+    let written = [
+        named_line("receipt", &Receipt { increment, ..receipt }),
+        named_line("received", &Received { increment, ..received }),
+        line("folder", &sent),
+        format!("statement {}\n", HEXLOWER.encode(&stated.sign(&delivery, &carrier))),
+        format!("status {}\n", HEXLOWER.encode(&status.sign(&delivery, 9, &destination).unwrap())),
+    ];
+    compare("v4", &written.concat());
+}
+
+#[test]
+fn the_longest_report_fits_a_status_and_a_record() {
+    let (key, mut sent) = (NodeKey::from_secret([2; 32]), SentFolder::default());
+    for first in (1 << 62..).step_by(3).take(500) {
+        let span = IncrementSpan { first, last: first + 1 };
+        sent.expect(span);
+        sent.report.add(span, true, Some(1));
+    }
+    assert_eq!(storage::decode(&storage::encode(&sent)), Ok(sent.clone()));
+    let receipt =
+        Receipt { sender: "x".repeat(128).parse().unwrap(), ..receipt(ReceiptState::Pending) };
+    let delivery = Delivery::of(&receipt, key.public(), key.public());
+    let status = BundleStatus { is_unpublished: false, report: Some(sent.report) };
+    let signed = status.clone().sign(&delivery, 9, &key).unwrap();
+    assert!(signed.len() <= STATUS_BYTES_MAX);
+    assert_eq!(BundleStatus::read_signed(&signed, &delivery), Ok(status));
 }

@@ -4,13 +4,13 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
-use super::records::{NamedRecord as _, Received, ReceivedVersion, SidecarRecord};
+use super::records::{NamedRecord as _, Received, SidecarRecord, StatedFile};
 use super::unpublished::UnpublishedBundle;
-use super::{CourierChange, CourierStore, CourierStoreError, decode, keys, received_in};
+use super::{CourierChange, CourierStore, CourierStoreError, blob_of, decode, keys, received_in};
 use crate::key::PublicKey;
 use crate::proof::Blob;
 use crate::storage::{KeyValue, StagedFile, StorageError, WrittenFile, encode};
-use crate::wire::{Acknowledgement, BundleName, CLOCK_SET_MS, IdPrefix, ReceiptId};
+use crate::wire::{Acknowledgement, CLOCK_SET_MS, IdPrefix, ReceiptId};
 
 /// Number of expired records that one new bundle removes.
 const EXPIRED_AT_ONCE: usize = 4;
@@ -50,14 +50,13 @@ impl CourierStore {
     pub fn receive(
         &self,
         bundle: WrittenFile,
-        name: Option<BundleName>,
-        version: Option<ReceivedVersion>,
+        StatedFile { name, version, increment }: StatedFile,
         unpublished: Option<UnpublishedBundle>,
         acknowledgement: &Acknowledgement,
     ) -> Result<(Received, bool), CourierStoreError> {
         let delivery = acknowledgement.delivery();
         let received = Received {
-            bundle: delivery.bundle,
+            bundle: blob_of(&bundle),
             sender: delivery.sender.clone(),
             hops: delivery.hops,
             expires_ms: delivery.expires_ms,
@@ -66,6 +65,7 @@ impl CourierStore {
             is_stored: true,
             name,
             version,
+            increment,
         };
         let (carrier, id) = (&delivery.carrier, &delivery.receipt);
         let key = keys::received(carrier, id);
@@ -207,6 +207,7 @@ impl CourierChange<'_> {
         self.put_live(keys::received(carrier, id), received, None);
         self.mark(keys::stored(received.stored_ms, carrier, id));
         self.mark(keys::delivered(&received.bundle.blake3, carrier, id));
+        self.put_increment(carrier, id, received);
         self.tally.received += 1;
         self.tally.received_bytes = self.tally.received_bytes.saturating_add(received.bundle.bytes);
     }

@@ -23,6 +23,8 @@
 //! | `h` hash                 | `DeliveredFile`: newest version of a file on a destination     |
 //! | `w` hash                 | `VersionRank`: newest version of a file from a carrier         |
 //! | `y` hash                 | `DeliveryNotice`: about a destination, or a file on it         |
+//! | `s` hash                 | `SentFolder`: the increments of a folder on a destination      |
+//! | `u` hash, increment      | `StoredIncrement`: of a folder from a carrier                  |
 //! | `z`                      | present if `g`, `h` and `w` are complete                       |
 //! | `t`                      | `CourierTally`                                                 |
 //!
@@ -52,6 +54,8 @@ pub const CREDITED: u8 = b'g';
 pub const DELIVERED_FILE: u8 = b'h';
 pub const RECEIVED_FILE: u8 = b'w';
 pub const NOTICE: u8 = b'y';
+pub const SENT_FOLDER: u8 = b's';
+pub const INCREMENT: u8 = b'u';
 pub const INDEXED: &[u8] = b"z";
 pub const TALLY: &[u8] = b"t";
 
@@ -198,6 +202,19 @@ pub fn received_file(carrier: &PublicKey, file: &CourierFileId) -> Vec<u8> {
 
 pub fn notice(destination: &PublicKey, file: Option<&CourierFileId>) -> Vec<u8> {
     hashed(NOTICE, &[destination.as_bytes(), file.map_or(&[], |file| file.as_bytes())])
+}
+
+pub fn inbox_notice(destination: &PublicKey, file: &CourierFileId) -> Vec<u8> {
+    hashed(NOTICE, &[destination.as_bytes(), file.as_bytes(), &[UNPUBLISHED]])
+}
+
+pub fn sent_folder(destination: &PublicKey, folder: &CourierFileId) -> Vec<u8> {
+    hashed(SENT_FOLDER, &[destination.as_bytes(), folder.as_bytes()])
+}
+
+/// Returns the start of the keys of a folder's increments.
+pub fn increments_of(carrier: &PublicKey, folder: &CourierFileId) -> Vec<u8> {
+    hashed(INCREMENT, &[carrier.as_bytes(), folder.as_bytes()])
 }
 
 /// Returns a short key for records that outlive their receipts. Only the last part may vary in

@@ -78,6 +78,7 @@ impl CourierStore {
                 return Ok(None);
             };
             change.remove_receipt(&receipt);
+            change.update_inbox_notice(&receipt, reply);
             let version = change.record_version(&receipt, reply)?;
             change.credit(&reply.acknowledgement, version, credit, now_ms).map(Some)
         })

@@ -18,11 +18,15 @@ pub enum DeliveryNotice {
     Unconfirmed { destination: PublicKey },
     /// The newest version on the destination is not the one that was sent last.
     Outdated { destination: PublicKey, file: CourierFileId, name: BundleName },
+    /// The destination has stored a bundle, and could not write it to its inbox.
+    Unpublished { destination: PublicKey, name: String },
 }
 
 impl DeliveryNotice {
     pub const fn destination(&self) -> &PublicKey {
-        let (Self::Unconfirmed { destination } | Self::Outdated { destination, .. }) = self;
+        let (Self::Unconfirmed { destination }
+        | Self::Outdated { destination, .. }
+        | Self::Unpublished { destination, .. }) = self;
         destination
     }
 }
@@ -49,6 +53,19 @@ impl CourierStore {
 }
 
 impl CourierChange<'_> {
+    /// Adds the notice about the inbox, or withdraws that of an earlier version.
+    pub(super) fn update_inbox_notice(&mut self, receipt: &Receipt, reply: &VerifiedReply) {
+        let destination = reply.acknowledgement.delivery().destination;
+        let file = receipt.version.map_or(CourierFileId::of_sealed(&receipt.bundle), |it| it.file);
+        let key = keys::inbox_notice(&destination, &file);
+        if reply.is_unpublished {
+            let name = receipt.name.as_ref().map_or(receipt.id.to_string(), ToString::to_string);
+            self.put(key, &DeliveryNotice::Unpublished { destination, name });
+        } else if receipt.version.is_some_and(|sent| reply.newest == Some(sent.order)) {
+            self.remove(key);
+        }
+    }
+
     /// Adds or withdraws notices after `receipt` has arrived. `delivered` includes it.
     pub(super) fn update_notices(
         &mut self,

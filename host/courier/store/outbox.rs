@@ -55,6 +55,12 @@ impl CourierStore {
     ) -> Result<SubmitResult, CourierStoreError> {
         let _no_gc = self.bundle_gc.read();
         if let Some(known) = self.known(&receipt.id)? {
+            if let SubmitResult::Known(dead) = &known
+                && (dead.state == ReceiptState::Dead && dead.bundle == receipt.bundle)
+            {
+                // Its own copy may be damaged.
+                self.bundles.store(bundle, &SidecarRecord::Submitted(*dead.clone()).to_record())?;
+            }
             // The known receipt may not be on disk yet.
             self.flush()?;
             return Ok(known);

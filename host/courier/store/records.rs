@@ -1,5 +1,6 @@
 //! Records of bundles that are stored both in the database and in files beside it.
 
+use compute_folders::IncrementSpan;
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
@@ -7,11 +8,13 @@ use crate::proof::Blob;
 use crate::sealed::SEALED_NAME;
 use crate::storage::{self, default_at_end};
 use crate::wire::{
-    Acknowledgement, BundleName, CourierFileId, FileAttributes, Receipt, ReceiptId, Sender,
+    Acknowledgement, BundleName, CourierFileId, Delivery, FileAttributes, Receipt, ReceiptId,
+    Sender,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Received {
+    /// The stored bytes. Those of a sealed increment are decrypted.
     pub bundle: Blob,
     pub sender: Sender,
     pub hops: u8,
@@ -27,6 +30,9 @@ pub struct Received {
     /// Only a bundle with a name has a version. Records of version 2 end before it.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
     pub version: Option<ReceivedVersion>,
+    /// Set if that version is an increment of a folder. Records of version 3 end before it.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
+    pub increment: Option<IncrementSpan>,
 }
 
 impl Received {
@@ -41,9 +47,24 @@ impl Received {
         }
     }
 
+    /// Returns whether `delivery` repeats the one that brought this bundle.
+    pub(crate) fn is_of(&self, delivery: &Delivery) -> bool {
+        Acknowledgement::from_stored_bytes(&self.acknowledgement).is_ok_and(|first| {
+            first.delivery().bundle == delivery.bundle && self.sender == delivery.sender
+        })
+    }
+
     pub fn attributes(&self) -> FileAttributes {
         self.version.map(|version| version.attributes).unwrap_or_default()
     }
+}
+
+/// The fields of [`Received`] that its carrier states beside the delivery.
+#[derive(Default)]
+pub struct StatedFile {
+    pub name: Option<BundleName>,
+    pub version: Option<ReceivedVersion>,
+    pub increment: Option<IncrementSpan>,
 }
 
 /// The stored fields of a [`BundleVersion`](crate::wire::BundleVersion).
@@ -62,11 +83,13 @@ pub struct VerifiedReply {
     pub newest: Option<u64>,
     /// True if that is the order which the carrier has stated.
     pub is_as_stated: bool,
+    /// True if the destination has an inbox, and the bundle is not there.
+    pub is_unpublished: bool,
 }
 
 impl From<Acknowledgement> for VerifiedReply {
     fn from(acknowledgement: Acknowledgement) -> Self {
-        Self { acknowledgement, newest: None, is_as_stated: false }
+        Self { acknowledgement, newest: None, is_as_stated: false, is_unpublished: false }
     }
 }
 
@@ -100,9 +123,9 @@ pub enum SidecarRecord {
     ReceivedDropped([u8; 32], ReceiptId),
 }
 
-/// A record that may end with the name of a bundle's file, and its version.
+/// A record that may end with the name of a bundle's file, its version and its span.
 pub trait NamedRecord: Serialize + Sized {
-    /// Returns how many of these two fields it has.
+    /// Returns how many of these fields it has.
     fn added_fields(&self) -> u8;
 
     /// Encodes the record, in the first format that has its fields.
@@ -113,13 +136,17 @@ pub trait NamedRecord: Serialize + Sized {
 
 impl NamedRecord for Receipt {
     fn added_fields(&self) -> u8 {
-        u8::from(self.name.is_some()) + u8::from(self.version.is_some())
+        u8::from(self.name.is_some())
+            + u8::from(self.version.is_some())
+            + u8::from(self.increment.is_some())
     }
 }
 
 impl NamedRecord for Received {
     fn added_fields(&self) -> u8 {
-        u8::from(self.name.is_some()) + u8::from(self.version.is_some())
+        u8::from(self.name.is_some())
+            + u8::from(self.version.is_some())
+            + u8::from(self.increment.is_some())
     }
 }
 

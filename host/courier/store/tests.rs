@@ -60,6 +60,7 @@ fn receipt(bundle: &[u8], sender: u64, now_ms: u64) -> Receipt {
         last_error: None,
         name: None,
         version: None,
+        increment: None,
     }
 }
 
@@ -170,8 +171,9 @@ impl StoreModel {
         let bundle = std::fs::read(store.bundles.path(&receipt.bundle.blake3)).unwrap();
         let mut staged = store.stage_received().unwrap();
         staged.write(&bundle).unwrap();
-        let (_, is_new) =
-            store.receive(staged.finish().unwrap(), None, None, None, &acknowledgement).unwrap();
+        let (_, is_new) = store
+            .receive(staged.finish().unwrap(), StatedFile::default(), None, &acknowledgement)
+            .unwrap();
         assert_eq!(is_new, self.received.insert(receipt.id));
     }
 

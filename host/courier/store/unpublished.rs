@@ -25,6 +25,11 @@ impl CourierStore {
         self.get(&keys::unpublished(carrier, id))
     }
 
+    pub(crate) fn count_unpublished(&self) -> Result<u64, CourierStoreError> {
+        let records = self.database.prefixed(&[keys::UNPUBLISHED]);
+        Ok(records.map(|pair| pair.map(|_| 1)).sum::<Result<_, _>>()?)
+    }
+
     pub(crate) fn next_unpublished(
         &self,
         after: Option<(PublicKey, ReceiptId)>,

@@ -110,6 +110,11 @@ impl Delivery {
         };
         (1..=Receipt::HOPS_MAX).contains(&hops).then_some((delivery, rest))
     }
+
+    /// The expiry times may differ, because the owner can extend a receipt between two attempts.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        *self == Self { expires_ms: self.expires_ms, ..other.clone() }
+    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use compute_folders::IncrementSpan;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 
@@ -188,6 +189,9 @@ pub struct Receipt {
     /// Only a bundle with a name has a version. Records of version 2 end before it.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
     pub version: Option<SentVersion>,
+    /// Set if that version is an increment of a folder. Records of version 3 end before it.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "default_at_end")]
+    pub increment: Option<IncrementSpan>,
 }
 
 impl Receipt {
@@ -295,6 +299,7 @@ mod tests {
             last_error: None,
             name: None,
             version: None,
+            increment: None,
         };
         let times = |receipt: &Receipt| {
             (receipt.created_ms, receipt.expires_ms, receipt.attempted_ms, receipt.due_ms)

@@ -7,16 +7,19 @@
 //! | version   | u16              | 1                                                             |
 //! | order     | u64              | greater for a later version                                   |
 //! | newest    | u64              | greatest order that is known to have arrived, or else `order` |
-//! | flags     | u8               | 1: has a time, 2: executable, 4: private                      |
+//! | flags     | u8               | 1: has a time, 2: executable, 4: private, 8: an increment     |
 //! | modified  | i64              | nanoseconds since 1970-01-01 UTC; 0 without a time            |
 //! | name      | u8 length, bytes | UTF-8                                                         |
-//! | signature | 64 bytes         | of the delivery with 0 as `expires`, and `order` to `name`    |
+//! | span      | 2 u64            | only of an increment, which 0.5.0 refuses by its flag         |
+//! | signature | 64 bytes         | of the delivery with 0 as `expires`, and `order` to `span`    |
 //!
 //! The purpose of the signature is `compute-host courier version v1`.
 //!
 //! The destination replies with a confirmation: a [`Statement`] that begins with `COURCONF`, for
-//! the purpose `compute-host courier confirmation v1`. It has the fields from `order` to `name`,
+//! the purpose `compute-host courier confirmation v1`. It has the fields from `order` to `span`,
 //! with the destination's `newest`.
+
+use compute_folders::IncrementSpan;
 
 use super::delivery::Delivery;
 use super::name::BundleName;
@@ -31,8 +34,9 @@ const CONTEXT: &str = "compute-host courier version v1";
 const HAS_TIME: u8 = 1;
 const EXECUTABLE: u8 = 2;
 const PRIVATE: u8 = 4;
+const INCREMENT: u8 = 8;
 
-const FIELDS_BYTES_MAX: usize = 8 + 8 + 1 + 8 + 1 + BundleName::BYTES_MAX;
+const FIELDS_BYTES_MAX: usize = 8 + 8 + 1 + 8 + 1 + BundleName::BYTES_MAX + 16;
 pub const SIGNED_VERSION_BYTES_MAX: usize = HEAD.len() + FIELDS_BYTES_MAX + Signature::BYTES;
 pub const CONFIRMATION_BYTES_MAX: usize = FRAME_BYTES + Delivery::BYTES_MAX + FIELDS_BYTES_MAX;
 
@@ -42,6 +46,7 @@ pub struct BundleVersion {
     pub order: u64,
     pub newest: u64,
     pub attributes: FileAttributes,
+    pub increment: Option<IncrementSpan>,
 }
 
 impl BundleVersion {
@@ -80,12 +85,12 @@ impl BundleVersion {
     pub(crate) fn read_confirmation(&self, bytes: &[u8], sent: &Delivery) -> Result<u64, String> {
         let confirmation = Statement::<Self>::from_bytes(bytes)
             .map_err(|error| format!("in its confirmation, {error}"))?;
-        let Self { name, order, newest, attributes } = confirmation.fields();
-        let is_same = (name, order, attributes) == (&self.name, &self.order, &self.attributes);
+        let newest = confirmation.fields().newest;
+        let is_same = *confirmation.fields() == Self { newest, ..self.clone() };
         if !is_same || !confirmation.answers(sent) {
             return Err("its confirmation belongs to a different delivery or version".to_owned());
         }
-        Ok(*newest)
+        Ok(newest)
     }
 }
 
@@ -102,11 +107,15 @@ impl StatementFields for BundleVersion {
         bytes.push(
             flag(modified_ns.is_some(), HAS_TIME)
                 | flag(is_executable, EXECUTABLE)
-                | flag(is_private, PRIVATE),
+                | flag(is_private, PRIVATE)
+                | flag(self.increment.is_some(), INCREMENT),
         );
         bytes.extend(modified_ns.unwrap_or_default().to_le_bytes());
         bytes.push(u8::try_from(name.len()).expect("the name of a file has at most 255 bytes"));
         bytes.extend(name);
+        if let Some(IncrementSpan { first, last }) = self.increment {
+            bytes.extend([first, last].map(u64::to_le_bytes).concat());
+        }
     }
 
     fn read(bytes: &[u8]) -> Option<(Self, &[u8])> {
@@ -115,7 +124,12 @@ impl StatementFields for BundleVersion {
         let (&[flags], rest) = rest.split_first_chunk()?;
         let (modified_ns, rest) = rest.split_first_chunk()?;
         let (&[name_len], rest) = rest.split_first_chunk()?;
-        let (name, rest) = rest.split_at_checked(usize::from(name_len))?;
+        let (name, mut rest) = rest.split_at_checked(usize::from(name_len))?;
+        let mut number = || Some(u64::from_le_bytes(*rest.split_off(..8)?.as_array()?));
+        let increment = match flags & INCREMENT {
+            0 => None,
+            _ => Some(IncrementSpan { first: number()?, last: number()? }),
+        };
         let version = Self {
             name: std::str::from_utf8(name).ok()?.parse().ok()?,
             order: u64::from_le_bytes(*order),
@@ -125,8 +139,9 @@ impl StatementFields for BundleVersion {
                 is_executable: flags & EXECUTABLE != 0,
                 is_private: flags & PRIVATE != 0,
             },
+            increment,
         };
-        let has_known_flags = flags & !(HAS_TIME | EXECUTABLE | PRIVATE) == 0;
+        let has_known_flags = flags & !(HAS_TIME | EXECUTABLE | PRIVATE | INCREMENT) == 0;
         (has_known_flags && version.newest >= version.order).then_some((version, rest))
     }
 }
@@ -151,7 +166,13 @@ mod tests {
         };
         let attributes =
             FileAttributes { modified_ns: Some(-1), is_executable: false, is_private: true };
-        let version = BundleVersion { name: "a".parse().unwrap(), order: 3, newest: 4, attributes };
+        let version = BundleVersion {
+            name: "a".parse().unwrap(),
+            order: 3,
+            newest: 4,
+            attributes,
+            increment: None,
+        };
         let signed = version.sign(&delivery, &carrier);
         let confirmed = version.clone().confirm(delivery.clone(), 9, &destination);
 

@@ -68,10 +68,9 @@ impl<T: StatementFields> Statement<T> {
         &self.delivery
     }
 
-    /// Returns whether this statement answers `sent`. Their expiry times may differ, because the
-    /// owner can extend the receipt's time between two attempts.
+    /// Returns whether this statement answers `sent`.
     pub fn answers(&self, sent: &Delivery) -> bool {
-        self.delivery == Delivery { expires_ms: self.delivery.expires_ms, ..sent.clone() }
+        self.delivery.is_same(sent)
     }
 
     pub(super) const fn at_ms(&self) -> u64 {

@@ -181,7 +181,7 @@ fn received(listing: &CourierListing, now_ms: u64) -> Markup {
     let rows = listing.received.iter().take(ROWS_MAX).map(|it| {
         let name = html! {
             (title(it.name.as_ref(), &it.id))
-            @if !it.is_newest { " " span .badge { "superseded" } }
+            @if let Some(mark) = it.mark() { " " span .badge { (mark) } }
             @if let Some(why) = &it.inbox_problem {
                 p .note { "Not in the inbox: " (printable(why)) }
             }

@@ -42,7 +42,7 @@ impl InboxSide {
         let sent = Delivery { receipt: [order; 16].into(), ..delivery(bundle, &self.key, self.to) };
         let (name, order) = (name.parse().unwrap(), order.into());
         let attributes = FileAttributes { modified_ns: Some(0), ..FileAttributes::default() };
-        let version = BundleVersion { name, order, newest: order, attributes };
+        let version = BundleVersion { name, order, newest: order, attributes, increment: None };
         let mut headers = headers(&sent, &self.key);
         headers.push(("courier-version", BASE64.encode(&version.sign(&sent, &self.key))));
         [head(&headers), bundle.to_vec()].concat()
@@ -57,15 +57,15 @@ impl InboxSide {
 
 impl Side {
     /// Returns an empty text for a missing file.
-    fn text_at(&self, path: &str) -> String {
+    pub(super) fn text_at(&self, path: &str) -> String {
         fs::read_to_string(self.here.path(path)).unwrap_or_default()
     }
 
-    fn names_at(&self, path: &str) -> Vec<String> {
+    pub(super) fn names_at(&self, path: &str) -> Vec<String> {
         names(&self.here.path(path))
     }
 
-    fn kept_texts(&self, path: &str) -> Vec<String> {
+    pub(super) fn kept_texts(&self, path: &str) -> Vec<String> {
         let copies = self.names_at("in/.kept/alice").into_iter();
         let texts = copies.map(|copy| self.text_at(&format!("in/.kept/alice/{copy}/{path}")));
         let mut texts: Vec<_> = texts.filter(|text| !text.is_empty()).collect();
@@ -79,7 +79,7 @@ impl Side {
     }
 
     #[track_caller]
-    fn has_inbox_problems(&self, count: usize, text: &str) {
+    pub(super) fn has_inbox_problems(&self, count: usize, text: &str) {
         let problems = self.inbox_problems();
         let found = problems.iter().filter(|problem| problem.contains(text)).count();
         assert_eq!(found, count, "{problems:?}");

@@ -205,7 +205,7 @@ fn a_flush_exits_with_1_while_a_dead_letter_exists() {
     assert_eq!(carrier.ids("--dead"), [&*dead]);
     let listed = carrier.run("list");
     assert!(listed.stdout.is_empty() && listed.stderr.contains(&dead), "{listed:?}");
-    carrier.send(b"less", "alice");
+    carrier.send(b"less", "alice --name other");
     let ran = carrier.run("flush --retry-for 0s");
     assert!(ran.code == 1 && ran.stdout.contains("1 already dead"), "{ran:?}");
     assert_eq!((carrier.ids("--pending").len(), carrier.ids("--acked").len()), (0, 1));

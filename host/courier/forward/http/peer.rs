@@ -89,8 +89,16 @@ impl PeerName<'_> {
         let invalid = |reason: &str| ForwardError::InvalidResponse {
             message: self.message(&format!("responds with {status}, {reason}")),
         };
+        let signed = SignedReply {
+            acknowledgement: Vec::new(),
+            confirmation: statement_in(response.headers(), "courier-confirmation"),
+            status: statement_in(response.headers(), "courier-status"),
+        };
         match (status, response::offset(response.headers())) {
             (StatusCode::NO_CONTENT, Some(offset)) => return Ok(PeerReply::Arrived(offset)),
+            (StatusCode::ACCEPTED, _) if signed.status.is_some() => {
+                return Ok(PeerReply::Acknowledgement(signed));
+            }
             (StatusCode::OK | StatusCode::CREATED, _) => {}
             _ => return Err(invalid("but a node responds with 200 or 201")),
         }
@@ -101,10 +109,9 @@ impl PeerName<'_> {
         match bytes.len() {
             _ if is_page => Err(invalid(intermediary::PAGE)),
             0 => Err(invalid("without an acknowledgement")),
-            1..=ACKNOWLEDGEMENT_BYTES_MAX => Ok(PeerReply::Acknowledgement(SignedReply {
-                acknowledgement: bytes,
-                confirmation: statement_in(response.headers(), "courier-confirmation"),
-            })),
+            1..=ACKNOWLEDGEMENT_BYTES_MAX => {
+                Ok(PeerReply::Acknowledgement(SignedReply { acknowledgement: bytes, ..signed }))
+            }
             _ => Err(invalid("with more bytes than an acknowledgement has")),
         }
     }

@@ -154,7 +154,7 @@ impl TreeLikeness {
     }
 }
 
-fn begins_with(file: &Path, beginning: &Path) -> io::Result<bool> {
+pub(crate) fn begins_with(file: &Path, beginning: &Path) -> io::Result<bool> {
     let open = |path| private_file::open(path, OpenOptions::new().read(true));
     let mut file = open(file)?;
     let mut beginning = BufReader::new(open(beginning)?);

@@ -1,0 +1,182 @@
+//! Records of the folders that travel as increments, on their carrier and on their destination.
+
+use std::path::{Path, PathBuf};
+
+use compute_folders::{
+    IncrementManifest, IncrementSpan, IncrementState, MergedEntries, SentFolder,
+};
+use serde::{Deserialize, Serialize};
+
+use super::bundles::Health;
+use super::records::Received;
+use super::{CourierChange, CourierStore, CourierStoreError, decode, keys};
+use crate::base::private_file;
+use crate::key::PublicKey;
+use crate::proof::Blob;
+use crate::wire::{CourierFileId, ReceiptId};
+
+const PRUNED: &str = "pruned";
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct ReceivedFolder {
+    pub carrier: PublicKey,
+    pub file: CourierFileId,
+}
+
+impl ReceivedFolder {
+    /// Returns `None` unless the bundle is an increment.
+    pub fn of(carrier: &PublicKey, received: &Received) -> Option<Self> {
+        Some(Self { carrier: *carrier, file: received.increment.and(received.file())? })
+    }
+
+    fn key(&self, span: IncrementSpan) -> Vec<u8> {
+        [&keys::increments_of(&self.carrier, &self.file)[..], &span.last.to_be_bytes()].concat()
+    }
+}
+
+/// An increment with changes. The record outlasts a pruned bundle.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct StoredIncrement {
+    pub span: IncrementSpan,
+    pub receipt: ReceiptId,
+    pub bundle: Blob,
+    pub state: IncrementState,
+    pub is_pruned: bool,
+    /// Counts only while the bundle is unpublished.
+    pub merged: MergedEntries,
+}
+
+impl StoredIncrement {
+    /// Returns the path of the bundle or of its manifest, in the store at `directory`.
+    pub fn path_in(directory: &Path, bundle: &Blob, is_pruned: bool) -> PathBuf {
+        match is_pruned {
+            true => directory.join(PRUNED).join(bundle.blake3.to_string()),
+            false => CourierStore::received_path_in(directory, bundle),
+        }
+    }
+}
+
+impl CourierStore {
+    pub(crate) fn path_of(&self, increment: &StoredIncrement) -> PathBuf {
+        StoredIncrement::path_in(&self.directory, &increment.bundle, increment.is_pruned)
+    }
+
+    /// Keeps the manifest of an increment, so that it does not count as lost without its bundle.
+    pub(crate) fn mark_pruned(
+        &self,
+        folder: &ReceivedFolder,
+        span: IncrementSpan,
+        bundle: &Blob,
+    ) -> Result<(), CourierStoreError> {
+        let directory = self.directory.join(PRUNED);
+        let path = StoredIncrement::path_in(&self.directory, bundle, true);
+        let keep = || {
+            private_file::make_directory(&directory)?;
+            let (file, name) = private_file::temporary_in(&directory, ".tmp")?.into_parts();
+            IncrementManifest::copy(&self.received_path(bundle), file)?.sync_all()?;
+            name.persist(&path)?;
+            private_file::sync_directory(&directory)
+        };
+        match keep() {
+            Ok(()) => self.update_increment(folder, span, |it| it.is_pruned = true),
+            // A missing or damaged bundle is lost in any case.
+            Err(_) if !self.verify_received(bundle)? => Ok(()),
+            Err(cause) => Err(CourierStoreError::at(&path)(cause)),
+        }
+    }
+
+    pub(crate) fn sent_folder(
+        &self,
+        destination: &PublicKey,
+        folder: &CourierFileId,
+    ) -> Result<Option<SentFolder>, CourierStoreError> {
+        self.get(&keys::sent_folder(destination, folder))
+    }
+
+    /// Returns the record after the change.
+    pub(crate) fn update_sent_folder(
+        &self,
+        destination: &PublicKey,
+        folder: &CourierFileId,
+        update: impl FnOnce(&mut SentFolder),
+    ) -> Result<SentFolder, CourierStoreError> {
+        let key = keys::sent_folder(destination, folder);
+        self.change(|change| {
+            let former: SentFolder = change.get(&key)?.unwrap_or_default();
+            let mut sent = former.clone();
+            update(&mut sent);
+            if sent != former {
+                change.put(key, &sent);
+            }
+            Ok(sent)
+        })
+    }
+
+    /// Returns the increments of a folder by id.
+    pub(crate) fn increments(
+        &self,
+        folder: &ReceivedFolder,
+    ) -> Result<Vec<StoredIncrement>, CourierStoreError> {
+        let pairs = self.database.prefixed(&keys::increments_of(&folder.carrier, &folder.file));
+        pairs.map(|pair| decode(&self.database, &pair?.1)).collect()
+    }
+
+    pub(crate) fn update_increment(
+        &self,
+        folder: &ReceivedFolder,
+        span: IncrementSpan,
+        update: impl FnOnce(&mut StoredIncrement),
+    ) -> Result<(), CourierStoreError> {
+        self.change(|change| {
+            if let Some(mut increment) = change.get(&folder.key(span))? {
+                update(&mut increment);
+                change.put(folder.key(span), &increment);
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns whether a received bundle is intact, and moves a damaged one aside.
+    pub(crate) fn verify_received(&self, bundle: &Blob) -> Result<bool, CourierStoreError> {
+        let health = self.received.verify(&bundle.blake3, bundle.bytes)?;
+        if health == Health::Damaged {
+            self.received.quarantine(&bundle.blake3)?;
+        }
+        Ok(health == Health::Intact)
+    }
+
+    /// Removes all records of a dropped increment, so that it can arrive again.
+    pub(crate) fn forget_increment(
+        &self,
+        folder: &ReceivedFolder,
+        increment: &StoredIncrement,
+    ) -> Result<(), CourierStoreError> {
+        let (carrier, id) = (&folder.carrier, &increment.receipt);
+        let key = keys::received(carrier, id);
+        self.change(|change| {
+            if let Some(dropped) = change.get::<Received>(&key)?.filter(|it| !it.is_stored) {
+                change.remove(keys::dropped(dropped.wanted_until_ms(), carrier, id));
+                change.remove_live(key, &dropped);
+            }
+            change.remove(folder.key(increment.span));
+            Ok(())
+        })
+    }
+}
+
+impl CourierChange<'_> {
+    /// Adds a received bundle to its folder, if it is an increment with changes.
+    pub(super) fn put_increment(&mut self, carrier: &PublicKey, id: &ReceiptId, of: &Received) {
+        let span = of.increment.filter(|span| !span.is_empty());
+        let Some((folder, span)) = ReceivedFolder::of(carrier, of).zip(span) else { return };
+        let increment = StoredIncrement {
+            span,
+            receipt: *id,
+            bundle: of.bundle,
+            state: IncrementState::Unchecked,
+            is_pruned: false,
+            merged: MergedEntries::default(),
+        };
+        self.put(folder.key(span), &increment);
+    }
+}

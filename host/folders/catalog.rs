@@ -1,0 +1,193 @@
+//! `FolderCatalog`: what a sender has put into the increments of one folder for one destination.
+//! Its loss costs only traffic.
+//!
+//! | key                            | value                              |
+//! |--------------------------------|------------------------------------|
+//! | `h`                            | `CatalogHead`                      |
+//! | `p` digests of directory, name | `PathRecord`                       |
+//! | `c` digest                     | `ContentRecord`                    |
+//! | `f` id of its first chunk      | the digest of a file of several    |
+
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::chunks::{ChunkId, short_digest};
+use crate::digest::Digest;
+use crate::manifest::{ContentExtent, EntryChange, FolderItem, FolderSum, encoded};
+use crate::stamp::WriteStamp;
+use crate::storage::{Database, DatabaseFiles, FormerLayout, StorageError, WriteBatch, warn};
+
+const HEAD: &[u8] = b"h";
+
+pub struct FolderCatalog {
+    database: Database,
+    pub(crate) head: CatalogHead,
+    /// The changes that belong to the unfinished increment.
+    changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
+    /// Content that has lost a path. A later path of the same scan may have it again.
+    released: Vec<Digest>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct CatalogHead {
+    /// The id of the last increment.
+    pub last: Option<u64>,
+    pub sum: FolderSum,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct PathRecord {
+    pub item: FolderItem,
+    /// The increments with its content and its entry, in ascending order.
+    pub needs: Vec<u64>,
+    /// `None` if the file must be read again.
+    pub stamp: Option<WriteStamp>,
+    /// The entry that has removed the item, and its increment.
+    pub removal: Option<(EntryChange, u64)>,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct ContentRecord {
+    pub extents: Vec<ContentExtent>,
+    /// Each with its length.
+    pub chunks: Vec<(ChunkId, u32)>,
+    pub samples: Vec<Vec<u8>>,
+    /// The number of paths with this content.
+    pub paths: u64,
+}
+
+impl FolderCatalog {
+    /// Opens or creates a catalog, and replaces a damaged one. Only one process can have it open.
+    pub fn open(path: &Path) -> anyhow::Result<Self> {
+        let open = || Database::open(path, FormerLayout::default());
+        let database = match open().and_then(|it| Ok(it.loss()?.is_none().then_some(it))) {
+            Ok(Some(database)) => database,
+            Ok(None) | Err(StorageError::Failed { .. }) => {
+                warn(format_args!("`{}` is damaged, so all files are sent again", path.display()));
+                DatabaseFiles(path).remove()?;
+                open()?
+            }
+            Err(error) => return Err(error.into()),
+        };
+        let head = decoded(database.get(HEAD)?.as_deref())?.unwrap_or_default();
+        Ok(Self { database, head, changes: BTreeMap::new(), released: Vec::new() })
+    }
+
+    /// Returns the records in a directory as the last scan has left them. That of the folder itself
+    /// is in the directory `None`, and has an empty name.
+    pub(crate) fn records_in(
+        &self,
+        directory: Option<&Path>,
+    ) -> anyhow::Result<BTreeMap<OsString, PathRecord>> {
+        let mut records = BTreeMap::new();
+        for pair in self.database.prefixed(&directory_key(directory)) {
+            let (_, value) = pair?;
+            let (name, record): (&[u8], _) = postcard::from_bytes(&value)?;
+            records.insert(OsStr::from_bytes(name).to_owned(), record);
+        }
+        Ok(records)
+    }
+
+    pub(crate) fn replace(
+        &mut self,
+        path: &Path,
+        former: Option<&PathRecord>,
+        record: &PathRecord,
+    ) -> anyhow::Result<()> {
+        for present in former.into_iter().chain([record]).filter(|it| it.removal.is_none()) {
+            self.head.sum.toggle(path, &present.item);
+        }
+        let (old, new) = (former.and_then(|it| it.item.file_digest()), record.item.file_digest());
+        if old != new {
+            self.count_paths(new, 1)?;
+            self.count_paths(old, -1)?;
+            self.released.extend(old);
+        }
+        let name = path.file_name().unwrap_or_default().as_bytes();
+        let key = [&directory_key(path.parent())[..], &short_digest(name)].concat();
+        self.changes.insert(key, Some(encoded(&(name, record))));
+        Ok(())
+    }
+
+    fn count_paths(&mut self, digest: Option<Digest>, change: i64) -> anyhow::Result<()> {
+        if let Some(digest) = digest
+            && let Some(mut content) = self.content(digest)?
+        {
+            content.paths = content.paths.saturating_add_signed(change);
+            self.changes.insert(content_key(digest), Some(encoded(&content)));
+        }
+        Ok(())
+    }
+
+    pub(crate) fn content(&self, digest: Digest) -> anyhow::Result<Option<ContentRecord>> {
+        self.get(&content_key(digest))
+    }
+
+    /// Finds a file by its first chunk, such as a log that has grown and was then renamed.
+    pub(crate) fn beginning_with(&self, chunk: &ChunkId) -> anyhow::Result<Option<ContentRecord>> {
+        self.get(&beginning_key(chunk))?.map_or(Ok(None), |digest| self.content(digest))
+    }
+
+    pub(crate) fn put_content(&mut self, digest: Digest, content: &ContentRecord) {
+        if let [(first, _), _, ..] = &content.chunks[..] {
+            self.changes.insert(beginning_key(first), Some(encoded(&digest)));
+        }
+        self.changes.insert(content_key(digest), Some(encoded(content)));
+    }
+
+    /// Forgets the content that no path has any more.
+    pub(crate) fn remove_released(&mut self) -> anyhow::Result<()> {
+        for digest in std::mem::take(&mut self.released) {
+            let Some(content) = self.content(digest)?.filter(|it| it.paths == 0) else { continue };
+            if let Some((first, _)) = content.chunks.first()
+                && self.get(&beginning_key(first))? == Some(digest)
+            {
+                self.changes.insert(beginning_key(first), None);
+            }
+            self.changes.insert(content_key(digest), None);
+        }
+        Ok(())
+    }
+
+    /// Returns when the head and all changes are on disk.
+    pub(crate) fn commit(&mut self) -> Result<(), StorageError> {
+        let mut batch = WriteBatch::default();
+        batch.insert(HEAD, encoded(&self.head));
+        for (key, value) in std::mem::take(&mut self.changes) {
+            match value {
+                Some(value) => batch.insert(key, value),
+                None => batch.remove(key),
+            }
+        }
+        self.database.flush(self.database.apply(batch)?)
+    }
+
+    fn get<T: DeserializeOwned>(&self, key: &[u8]) -> anyhow::Result<Option<T>> {
+        match self.changes.get(key) {
+            Some(value) => decoded(value.as_deref()),
+            None => decoded(self.database.get(key)?.as_deref()),
+        }
+    }
+}
+
+fn decoded<T: DeserializeOwned>(value: Option<&[u8]>) -> anyhow::Result<Option<T>> {
+    Ok(value.map(postcard::from_bytes).transpose()?)
+}
+
+fn directory_key(directory: Option<&Path>) -> Vec<u8> {
+    let digest = directory.map(|it| short_digest(it.as_os_str().as_bytes()));
+    [&b"p"[..], &digest.unwrap_or_default()].concat()
+}
+
+fn content_key(digest: Digest) -> Vec<u8> {
+    [&b"c"[..], digest.as_bytes()].concat()
+}
+
+fn beginning_key(chunk: &ChunkId) -> Vec<u8> {
+    [&b"f"[..], chunk].concat()
+}

@@ -1,0 +1,43 @@
+//! Folders for the courier. An *increment* has the changes of a folder, and the content that its
+//! destination lacks. docs/design/increments.md explains the protocol.
+//!
+//! The sender's `scan` compares a folder with its `catalog`, and `packer` writes the increments.
+//! The receiver reads files from its `history` of increments, and `merge` writes them to a
+//! directory. Its `report` tells the sender what has arrived. Nothing here knows a key or a
+//! network.
+
+pub mod file_tree;
+pub mod attributes;
+pub mod rules;
+pub mod stamp;
+mod span;
+mod report;
+mod blocks;
+mod manifest;
+mod chunks;
+mod survey;
+mod catalog;
+mod packer;
+mod content;
+mod scan;
+mod copies;
+mod history;
+mod merge;
+mod late;
+mod restore;
+
+use compute_base::{self as base, digest, storage};
+
+pub use self::catalog::FolderCatalog;
+pub use self::history::{FolderHistory, IncrementState};
+pub use self::late::{MergedEntries, WaitingEntries};
+pub use self::manifest::IncrementManifest;
+pub use self::merge::{FolderMerge, MergeSite};
+pub use self::packer::IncrementPacker;
+pub use self::report::{FolderReport, SentFolder};
+pub use self::restore::restore;
+pub use self::scan::{FolderScan, ScanNote};
+pub use self::span::IncrementSpan;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,277 @@
+//! `FolderMerge`: applies entries to a folder that its owner may change too. No link is followed,
+//! and nothing is destroyed that the history cannot restore.
+
+use std::collections::HashSet;
+use std::ffi::OsStr;
+use std::fs::{self, OpenOptions, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+
+use anyhow::{Context as _, ensure};
+
+use crate::attributes::create_file;
+use crate::base::node_files::NodeFiles;
+use crate::base::private_file;
+use crate::digest::Digest;
+use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, begins_with, rename_new};
+use crate::history::FolderHistory;
+use crate::manifest::{EntryChange, FolderEntry, FolderItem};
+use crate::rules::{check_replaceable, is_of_node};
+use crate::stamp::WriteStamp;
+use crate::storage::{digest_of, if_exists};
+
+/// The surroundings of a merge.
+pub trait MergeSite {
+    /// Called before each new file, directory and link.
+    fn reserve(&mut self, bytes: u64) -> anyhow::Result<()>;
+
+    /// Creates a directory for what the merge displaces.
+    fn create_kept(&mut self) -> anyhow::Result<PinnedDirectory>;
+}
+
+/// The destination of an entry.
+#[derive(Clone, Copy, PartialEq)]
+pub enum EntryPlace {
+    Folder,
+    /// Something else has taken its path since.
+    Kept,
+    /// A later version has continued or deleted it.
+    Nowhere,
+}
+
+pub struct FolderMerge<'a> {
+    pub(crate) history: &'a mut FolderHistory,
+    /// Set if the history will keep its former versions, so that the folder need not.
+    pub trusts_history: bool,
+    restorable: HashSet<Digest>,
+    above: &'a PinnedDirectory,
+    name: &'a Path,
+    staging: &'a PinnedDirectory,
+    site: &'a mut dyn MergeSite,
+    nodes: NodeFiles,
+    kept: Option<PinnedDirectory>,
+    /// The directory of the last entry. This and all other paths begin with `name`.
+    last: Option<(PathBuf, Rc<PinnedDirectory>)>,
+}
+
+impl<'a> FolderMerge<'a> {
+    /// Merges into the folder `name` in `above`. `staging` is empty, and on the same file system.
+    pub fn new(
+        history: &'a mut FolderHistory,
+        above: &'a PinnedDirectory,
+        name: &'a str,
+        staging: &'a PinnedDirectory,
+        site: &'a mut dyn MergeSite,
+    ) -> Self {
+        let (name, nodes) = (Path::new(name), NodeFiles::default());
+        Self {
+            history,
+            trusts_history: false,
+            restorable: HashSet::new(),
+            above,
+            name,
+            staging,
+            site,
+            nodes,
+            kept: None,
+            last: None,
+        }
+    }
+
+    /// Returns the result of each entry, when all are on disk.
+    pub(crate) fn apply(
+        &mut self,
+        entries: &[(&FolderEntry, EntryPlace)],
+    ) -> io::Result<Vec<anyhow::Result<()>>> {
+        let staging = self.staging;
+        let new = |index: usize| staging.join(index.to_string());
+        let mut results = Vec::new();
+        for (index, (entry, place)) in entries.iter().enumerate() {
+            let staged =
+                if *place == EntryPlace::Nowhere { Ok(()) } else { self.stage(entry, &new(index)) };
+            results.push(staged.inspect_err(|_| drop(fs::remove_file(new(index)))));
+        }
+        if results.iter().all(Result::is_err) {
+            return Ok(results);
+        }
+        if self.trusts_history {
+            let former = entries.iter().filter_map(|(entry, _)| entry.former.as_ref());
+            self.restorable = self.history.restorable(former);
+        }
+        rustix::fs::syncfs(&staging.0)?;
+        for (index, ((entry, place), result)) in entries.iter().zip(&mut results).enumerate() {
+            if result.is_ok() {
+                let placed = self.place(entry, *place, &new(index));
+                *result = placed.inspect_err(|_| drop(fs::remove_file(new(index))));
+            }
+        }
+        rustix::fs::syncfs(&staging.0)?;
+        Ok(results)
+    }
+
+    fn stage(&mut self, entry: &FolderEntry, new: &Path) -> anyhow::Result<()> {
+        match entry.item() {
+            Some(FolderItem::File { digest, attributes }) => {
+                let content = self.history.content(entry, *digest)?;
+                self.site.reserve(entry.bytes())?;
+                create_file(new, *attributes, |file| content.copy_to(file))?;
+            }
+            Some(FolderItem::Link { target }) => {
+                self.site.reserve(0)?;
+                symlink(OsStr::from_bytes(target), new)?;
+            }
+            Some(FolderItem::Directory { .. }) | None => {}
+        }
+        Ok(())
+    }
+
+    fn place(&mut self, entry: &FolderEntry, place: EntryPlace, new: &Path) -> anyhow::Result<()> {
+        let path = self.name.join(entry.path());
+        let (parent, name) = split(&path);
+        match (&entry.change, place) {
+            (EntryChange::Put(FolderItem::Directory { is_private }), EntryPlace::Folder) => {
+                let own = u128::from(*is_private) << entry.path().iter().count();
+                let directory = self.create_directory(&path, entry.private_above | own)?;
+                if *is_private {
+                    // FAT has no modes.
+                    let _ = directory.0.set_permissions(Permissions::from_mode(PRIVATE));
+                }
+            }
+            (EntryChange::Put(_), EntryPlace::Folder) => {
+                let directory = self.create_directory(parent, entry.private_above)?;
+                self.replace(entry, new, &directory.join(name), &path)?;
+            }
+            (EntryChange::Put(_), EntryPlace::Kept) if !entry.is_directory() => {
+                self.keep(new, &path)?
+            }
+            (EntryChange::Delete, EntryPlace::Folder) => match self.above.open(parent) {
+                Err(it) if matches!(it.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {}
+                directory => self.delete(entry, new, &directory?.join(name), &path)?,
+            },
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn replace(
+        &mut self,
+        entry: &FolderEntry,
+        new: &Path,
+        old: &Path,
+        path: &Path,
+    ) -> anyhow::Result<()> {
+        if let Some(metadata) = if_exists(old.symlink_metadata())? {
+            check_replaceable(old, &self.nodes)?;
+            if self.is_restorable(entry, new, old) {
+                return Ok(fs::rename(new, old)?);
+            }
+            if !metadata.is_dir() || fs::remove_dir(old).is_err() {
+                self.keep(old, path)?;
+            }
+        }
+        Ok(rename_new(new, old)?)
+    }
+
+    fn delete(
+        &mut self,
+        entry: &FolderEntry,
+        new: &Path,
+        old: &Path,
+        path: &Path,
+    ) -> anyhow::Result<()> {
+        let Some(metadata) = if_exists(old.symlink_metadata())? else { return Ok(()) };
+        check_replaceable(old, &self.nodes)?;
+        if metadata.is_dir() {
+            self.last = None;
+            return match fs::remove_dir(old) {
+                // The receiver has put files there.
+                Err(error) if error.kind() == ErrorKind::DirectoryNotEmpty => Ok(()),
+                removed => Ok(removed?),
+            };
+        }
+        match self.is_restorable(entry, new, old) {
+            true => Ok(fs::remove_file(old)?),
+            false => self.keep(old, path),
+        }
+    }
+
+    /// Returns whether nothing is lost with `old`: it is the entry's own version, or its former one
+    /// and also in the history, or at the beginning of `new`.
+    fn is_restorable(&self, entry: &FolderEntry, new: &Path, old: &Path) -> bool {
+        let Some(found) = digest_at(old) else { return false };
+        let is_former = entry.former.as_ref().is_some_and(|former| former.digest == found);
+        entry.item().and_then(FolderItem::digest) == Some(found)
+            || (is_former && self.restorable.contains(&found))
+            || (is_former && begins_with(new, old).unwrap_or(false))
+    }
+
+    /// Opens a directory, and creates what is missing of its path.
+    fn create_directory(
+        &mut self,
+        path: &Path,
+        private: u128,
+    ) -> anyhow::Result<Rc<PinnedDirectory>> {
+        if let Some((_, last)) = self.last.as_ref().filter(|(last, _)| last == path) {
+            return Ok(last.clone());
+        }
+        let (mut directory, mut reached) = (self.above.open("")?, PathBuf::new());
+        for (depth, name) in path.iter().enumerate() {
+            reached.push(name);
+            let found = if_exists(directory.join(name).symlink_metadata())?;
+            if found.as_ref().is_some_and(|found| !found.is_dir()) {
+                check_replaceable(&directory.join(name), &self.nodes)?;
+                self.keep(&directory.join(name), &reached)?;
+            }
+            if !found.is_some_and(|found| found.is_dir()) {
+                self.site.reserve(0)?;
+                directory.create(name, if private >> depth & 1 == 1 { PRIVATE } else { SHARED })?;
+            }
+            directory = directory.open(name)?;
+            ensure!(!is_of_node(&directory, &self.nodes), "it is in the data of a node; move that");
+        }
+        Ok(self.last.insert((reached, Rc::new(directory))).1.clone())
+    }
+
+    /// Moves `from` to `path` in the directory of kept files.
+    fn keep(&mut self, from: &Path, path: &Path) -> anyhow::Result<()> {
+        let kept = match &mut self.kept {
+            Some(kept) => kept,
+            none => none.insert(self.site.create_kept()?),
+        };
+        let (parent, name) = split(path);
+        let mut directory = kept.open("")?;
+        for name in parent {
+            if if_exists(directory.open(name))?.is_none() {
+                self.site.reserve(0)?;
+                directory.create(name, PRIVATE)?;
+            }
+            directory = directory.open(name)?;
+        }
+        let to = directory.join(name);
+        // A directory can follow the edited files that were deleted from it.
+        if to.symlink_metadata().is_ok() {
+            self.kept = None;
+            return self.keep(from, path);
+        }
+        rename_new(from, &to).context("cannot keep what has its name")
+    }
+}
+
+fn split(path: &Path) -> (&Path, &OsStr) {
+    (path.parent().unwrap_or(path), path.file_name().unwrap_or_default())
+}
+
+/// Returns the digest of a file or link that can be read, and does not change meanwhile.
+fn digest_at(path: &Path) -> Option<Digest> {
+    let metadata = &path.symlink_metadata().ok()?;
+    if metadata.is_symlink() {
+        let target = fs::read_link(path).ok()?.into_os_string().into_vec();
+        return FolderItem::Link { target }.digest();
+    }
+    let mut file = private_file::open(path, OpenOptions::new().read(true)).ok()?;
+    let digest = digest_of(&mut file).ok()?;
+    (WriteStamp::of(&path.symlink_metadata().ok()?) == WriteStamp::of(metadata)).then_some(digest)
+}
