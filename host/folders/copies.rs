@@ -1,7 +1,7 @@
 //! `PrunedCopies`: the content of pruned increments, as far as a merged folder still has it.
 
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fs::{File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
@@ -10,16 +10,24 @@ use std::rc::Rc;
 
 use crate::base::private_file;
 use crate::blocks::BLOCK_BYTES;
+use crate::chunks::{ChunkId, short_digest};
 use crate::digest::Digest;
 use crate::file_tree::PinnedDirectory;
-use crate::manifest::FolderEntry;
+use crate::manifest::{EntryChange, FolderEntry, FolderItem};
 use crate::storage::digest_of;
 
 /// Extents that are tried for one read. Those of similar files overlap.
 const CANDIDATES_MAX: usize = 64;
 
+/// Limit on the memory of the index, for about a million files. Older content is sent again.
+const INDEX_BYTES_MAX: usize = 256 << 20;
+const RECORD_BYTES: usize = 96;
+
 pub struct PrunedCopies {
     folder: PinnedDirectory,
+    /// The digests of the paths that later entries have decided.
+    decided: HashSet<ChunkId>,
+    bytes: usize,
     /// By increment, offset and a serial number.
     extents: BTreeMap<(u64, u64, usize), CopiedExtent>,
 }
@@ -39,12 +47,21 @@ struct CopiedFile {
 }
 
 impl PrunedCopies {
-    pub const fn new(folder: PinnedDirectory) -> Self {
-        Self { folder, extents: BTreeMap::new() }
+    pub fn new(folder: PinnedDirectory) -> Self {
+        Self { folder, decided: HashSet::new(), bytes: 0, extents: BTreeMap::new() }
     }
 
-    /// Adds a file that the folder should have.
-    pub fn add(&mut self, entry: &FolderEntry, digest: Digest) {
+    pub const fn is_full(&self) -> bool {
+        self.bytes > INDEX_BYTES_MAX
+    }
+
+    /// Adds the next older entry.
+    pub fn add(&mut self, entry: &FolderEntry) {
+        if entry.change == EntryChange::Gone || !self.decided.insert(short_digest(&entry.path)) {
+            return;
+        }
+        self.bytes += entry.path.len() + RECORD_BYTES * (1 + entry.extents.len());
+        let Some(digest) = entry.item().and_then(FolderItem::file_digest) else { return };
         let (path, mut offset) = (entry.path().to_owned(), 0);
         let file = Rc::new(CopiedFile { path, digest, is_unchanged: OnceCell::new() });
         for extent in &entry.extents {

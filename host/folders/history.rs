@@ -11,9 +11,7 @@ use crate::blocks::{BLOCK_BYTES, BlockReader, malformed};
 use crate::copies::PrunedCopies;
 use crate::digest::{Digest, Hasher};
 use crate::file_tree::PinnedDirectory;
-use crate::manifest::{
-    ContentExtent, EntryChange, FolderEntry, FolderItem, FormerVersion, IncrementManifest,
-};
+use crate::manifest::{ContentExtent, FolderEntry, FolderItem, FormerVersion, IncrementManifest};
 
 const LACKING: &str = "it needs an increment that has not arrived, or was removed";
 
@@ -50,15 +48,12 @@ impl FolderHistory {
 
     /// Reads pruned content from a `folder` into which the increments `before` an id were merged.
     pub fn use_copies_in(&mut self, folder: PinnedDirectory, before: u64) -> io::Result<()> {
-        let (mut copies, mut seen) = (PrunedCopies::new(folder), HashSet::new());
-        for (&id, _) in self.files.range(..before).rev().take_while(|_| !self.pruned.is_empty()) {
-            for entry in self.manifest(id)?.entries {
-                if (entry.change != EntryChange::Gone && seen.insert(entry.path.clone()))
-                    && let Some(digest) = entry.item().and_then(FolderItem::file_digest)
-                {
-                    copies.add(&entry, digest);
-                }
+        let mut copies = PrunedCopies::new(folder);
+        for (&id, _) in self.files.range(..before).rev() {
+            if self.pruned.is_empty() || copies.is_full() {
+                break;
             }
+            self.manifest(id)?.entries.iter().for_each(|entry| copies.add(entry));
         }
         self.copies = Some(copies);
         Ok(())
