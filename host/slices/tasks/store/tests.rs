@@ -281,6 +281,9 @@ fn changed_input_bytes_are_not_run() {
     let (_, slice) = store.content(&task(2).id).unwrap();
     assert!(matches!(read(&slice), Err(SliceError::Changed { .. })));
     assert!(matches!(store.content(&task(3).id), Err(TaskStoreError::TaskDamaged { .. })));
-    assert!(matches!(store.content(&task(4).id), Err(TaskStoreError::TaskDamaged { .. })));
+    assert!(matches!(
+        store.content(&task(4).id),
+        Err(TaskStoreError::Storage(StorageError::File { .. }))
+    ));
     assert_eq!(TaskStore::inspect(here.path()).unwrap().len(), 4);
 }
