@@ -1,22 +1,18 @@
 //! `DatabaseFiles`: a database that this process has not opened.
 
-use std::fs::{self, File, OpenOptions, Permissions, TryLockError};
+use std::fs::{self, File, OpenOptions, Permissions};
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use tempfile::TempDir;
 
 use super::end::{EndFile, LogEnd};
+use super::index::wait_for_lock;
 use super::log::{BatchLog, generation_of};
 use super::of_store;
 use crate::private_file;
 use crate::storage::{StorageError, if_exists};
-
-/// A process that has just ended can hold this lock slightly longer than its other locks.
-const LOCK_ATTEMPTS: u32 = 100;
-const LOCK_RETRY: Duration = Duration::from_millis(10);
 
 #[derive(Clone, Copy)]
 pub struct DatabaseFiles<'a>(pub &'a Path);
@@ -74,14 +70,7 @@ impl DatabaseFiles<'_> {
         }
         let mut options = OpenOptions::new();
         let options = options.write(true).create(true).truncate(false);
-        let lock = private_file::open(&self.0.join("lock"), options)?;
-        for _ in 0..LOCK_ATTEMPTS {
-            match lock.try_lock() {
-                Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY),
-                locked => return Ok(locked.map(|()| lock)?),
-            }
-        }
-        Err(io::Error::other("could not acquire lock: another process has it open"))
+        wait_for_lock(private_file::open(&self.0.join("lock"), options)?)
     }
 
     /// Copies the database without its index to a temporary directory, and returns its path there.

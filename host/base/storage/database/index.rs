@@ -4,12 +4,13 @@
 //! a second thread had reserved a place in its log, and if the write was that of a *blob*, its file
 //! for a long page. So it gets one call at a time, no batches, and only short values.
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::ops::Range;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use sled::IVec;
@@ -45,6 +46,10 @@ static HAS_SLED_THREADS: AtomicBool = AtomicBool::new(false);
 
 /// A file that exists after a clean end, until the next opening.
 const CLOSED: &str = "closed";
+
+/// A process that has just ended can hold this lock slightly longer than its other locks.
+const LOCK_ATTEMPTS: u32 = 100;
+const LOCK_RETRY: Duration = Duration::from_millis(10);
 
 /// A summary of records that does not depend on their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,6 +96,8 @@ impl SledIndex {
     pub fn open(database: &Path, contents: RecordSum) -> io::Result<Self> {
         let path = database.join("index");
         fs::remove_file(path.join(CLOSED))?;
+        // sled's threads can hold its lock for a moment after it was closed in this process.
+        wait_for_lock(File::options().write(true).open(path.join("db"))?)?.unlock()?;
         let mut index = Self::at(path, contents)?;
         let mut found = RecordSum::default();
         index.scan(&[][..]..KEYS_END, |records| {
@@ -165,7 +172,7 @@ impl SledIndex {
         let Some(db) = self.db.take() else { return };
         if catching(move || Ok(db.flush()?)).is_ok() && !self.is_in_doubt {
             // Without this file, the next opening rebuilds the index.
-            let _ = fs::File::create(self.path.join(CLOSED));
+            let _ = File::create(self.path.join(CLOSED));
         }
     }
 
@@ -179,6 +186,16 @@ impl Drop for SledIndex {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+pub fn wait_for_lock(lock: File) -> io::Result<File> {
+    for _ in 0..LOCK_ATTEMPTS {
+        match lock.try_lock() {
+            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY),
+            locked => return Ok(locked.map(|()| lock)?),
+        }
+    }
+    Err(io::Error::other("could not acquire lock: another process has it open"))
 }
 
 /// Checks that sled can start its threads.

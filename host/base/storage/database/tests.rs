@@ -159,6 +159,22 @@ fn a_torn_batch_takes_the_later_ones_with_it_and_is_no_loss() {
 }
 
 #[test]
+fn an_index_that_is_still_locked_is_not_given_up() {
+    let (_directory, path) = place();
+    five_batches(&path);
+    let held = index::wait_for_lock(File::open(path.join("index/db")).unwrap()).unwrap();
+    std::thread::scope(|scope| {
+        let opening = scope.spawn(|| open(&path));
+        while path.join("index/closed").exists() {
+            std::thread::yield_now();
+        }
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        drop(held);
+        assert_eq!(opening.join().unwrap().health().rebuilds, 0);
+    });
+}
+
+#[test]
 fn an_index_with_other_records_is_rebuilt() {
     let (directory, path) = place();
     let (older, index) = (directory.path().join("older"), path.join("index"));
