@@ -179,6 +179,7 @@ pub struct PruneTotals {
     pub bytes: u64,
     /// The old bundles and files that stay.
     pub only_copy_bytes: u64,
+    pub has_inbox: bool,
     pub dry_run: bool,
 }
 

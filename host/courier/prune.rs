@@ -1,12 +1,14 @@
 //! `courier prune`: removes old received bundles, and old files of `.kept`. Unless it is forced,
-//! the inbox has an equal copy of each file that it removes.
+//! the inbox has an equal copy of each file and link that it removes.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
+use compute_folders::{digest_at, link_digest};
+use tar::EntryType;
 
 use super::args::PruneArguments;
 use super::events::{CourierEvent, PruneTotals};
@@ -14,7 +16,6 @@ use super::inbox::{KEPT, kept_prefix};
 use super::store::{Received, ReceivedFolder, StoredIncrement};
 use super::wire::ReceiptId;
 use super::{Courier, SendError};
-use crate::base::private_file;
 use crate::base::time::millis;
 use crate::digest::Digest;
 use crate::file_tree::walk;
@@ -50,7 +51,11 @@ pub fn prune(
     let mut pruning = Pruning {
         courier,
         before_ms: courier.now_ms().saturating_sub(millis(arguments.older_than)),
-        totals: PruneTotals { dry_run: arguments.dry_run, ..PruneTotals::default() },
+        totals: PruneTotals {
+            dry_run: arguments.dry_run,
+            has_inbox: courier.inbox.is_some(),
+            ..PruneTotals::default()
+        },
         arguments,
         copies: HashSet::new(),
         needed: HashMap::new(),
@@ -90,8 +95,8 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
             return Ok(());
         }
         walk(directory, &mut |path, metadata| {
-            if metadata.is_file() {
-                self.copies.extend(digest_at(path).ok());
+            if !metadata.is_dir() {
+                self.copies.extend(digest_at(path));
             }
             Ok(())
         })
@@ -101,10 +106,10 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         let PruneArguments { force, dry_run, .. } = self.arguments;
         let (mut files, mut bytes, mut has_only_copies) = (0, 0, false);
         walk(&directory, &mut |path, metadata| {
-            if !metadata.is_file() {
+            if metadata.is_dir() {
                 return Ok(());
             }
-            if !force && self.copies.insert(digest_at(path)?) {
+            if !force && digest_at(path).is_none_or(|digest| self.copies.insert(digest)) {
                 has_only_copies = true;
                 self.totals.only_copy_bytes += metadata.len();
                 return Ok(());
@@ -192,9 +197,12 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         }
         for entry in tar::Archive::new(file.content).entries()?.raw(true) {
             let mut entry = entry?;
-            if entry.header().entry_type().is_file()
-                && !self.copies.contains(&digest_of(&mut entry)?)
-            {
+            let digest = match entry.header().entry_type() {
+                EntryType::Regular => digest_of(&mut entry)?,
+                EntryType::Symlink => link_digest(&entry.link_name_bytes().unwrap_or_default()),
+                _ => continue,
+            };
+            if !self.copies.contains(&digest) {
                 return Ok(false);
             }
         }
@@ -218,8 +226,4 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         (self.reply)(CourierEvent::PrunedBundle { id, bytes, name: of.name.clone() });
         Ok(())
     }
-}
-
-fn digest_at(path: &Path) -> io::Result<Digest> {
-    digest_of(&mut private_file::open(path, OpenOptions::new().read(true))?)
 }

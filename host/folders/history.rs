@@ -158,7 +158,7 @@ impl FolderHistory {
                 needed.insert(id);
             }
             for entry in entries {
-                let Some(digest) = entry.item().and_then(FolderItem::file_digest) else { continue };
+                let Some(digest) = entry.item().and_then(FolderItem::digest) else { continue };
                 let sources = entry.extents.iter().map(|extent| extent.increment);
                 if !continued.remove(&(entry.path.clone(), digest)) && !copies.contains(&digest) {
                     needed.extend(sources.clone().chain([id]));

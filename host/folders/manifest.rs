@@ -171,7 +171,7 @@ impl FolderItem {
     pub fn digest(&self) -> Option<Digest> {
         match self {
             Self::Directory { .. } => None,
-            Self::Link { target } => Some(Digest::in_domain(LINK_DOMAIN, target)),
+            Self::Link { target } => Some(link_digest(target)),
             Self::File { digest, .. } => Some(*digest),
         }
     }
@@ -179,6 +179,10 @@ impl FolderItem {
     pub const fn file_digest(&self) -> Option<Digest> {
         if let Self::File { digest, .. } = self { Some(*digest) } else { None }
     }
+}
+
+pub fn link_digest(target: &[u8]) -> Digest {
+    Digest::in_domain(LINK_DOMAIN, target)
 }
 
 pub fn bytes_of(extents: &[ContentExtent]) -> u64 {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
-use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -18,7 +18,7 @@ use crate::base::private_file;
 use crate::digest::Digest;
 use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, begins_with, rename_new};
 use crate::history::FolderHistory;
-use crate::manifest::{EntryChange, FolderEntry, FolderItem};
+use crate::manifest::{EntryChange, FolderEntry, FolderItem, link_digest};
 use crate::rules::{check_replaceable, is_of_node};
 use crate::stamp::WriteStamp;
 use crate::storage::{digest_of, if_exists};
@@ -265,11 +265,10 @@ fn split(path: &Path) -> (&Path, &OsStr) {
 }
 
 /// Returns the digest of a file or link that can be read, and does not change meanwhile.
-fn digest_at(path: &Path) -> Option<Digest> {
+pub fn digest_at(path: &Path) -> Option<Digest> {
     let metadata = &path.symlink_metadata().ok()?;
     if metadata.is_symlink() {
-        let target = fs::read_link(path).ok()?.into_os_string().into_vec();
-        return FolderItem::Link { target }.digest();
+        return Some(link_digest(fs::read_link(path).ok()?.as_os_str().as_bytes()));
     }
     let mut file = private_file::open(path, OpenOptions::new().read(true)).ok()?;
     let digest = digest_of(&mut file).ok()?;

@@ -132,7 +132,7 @@ fn flush(event: &FlushEvent) -> Table {
 }
 
 fn pruned(totals: &PruneTotals) -> Table {
-    let PruneTotals { bundles, files, bytes, only_copy_bytes, dry_run } = *totals;
+    let PruneTotals { bundles, files, bytes, only_copy_bytes, has_inbox, dry_run } = *totals;
     let line = format!(
         "{} {}; bundles: {}, kept files: {}",
         if dry_run { "would free" } else { "freed" },
@@ -143,9 +143,12 @@ fn pruned(totals: &PruneTotals) -> Table {
     if only_copy_bytes == 0 {
         return Table::Line(line);
     }
-    let reason = "because the inbox has no other copy of their files; --versions removes former \
-        versions, and --force all";
-    Table::Noted(line, format!("{} stay, {reason}", HumanBytes(only_copy_bytes)))
+    let reason = match has_inbox {
+        true => "the inbox has no other copy of their files",
+        false => "config.toml names no `courier.inbox` that could have other copies",
+    };
+    let remedy = "--versions removes former versions, and --force all";
+    Table::Noted(line, format!("{} stay, because {reason}; {remedy}", HumanBytes(only_copy_bytes)))
 }
 
 fn summed_up(summary: &Summary) -> String {

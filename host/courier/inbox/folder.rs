@@ -34,6 +34,10 @@ struct InboxSite<'a> {
 impl FolderPublisher<'_> {
     pub fn run(&self, pass: InboxPass) -> Result<(), CourierStoreError> {
         let mut held = self.courier.held_increments(&self.folder)?;
+        let record = UnpublishedBundle { peer: self.peer.clone(), problem: None, is_final: false };
+        for increment in held.iter().filter(|it| it.lacks_inbox && !it.is_pruned) {
+            self.courier.store.queue_for_inbox(&self.folder, increment.span, &record)?;
+        }
         self.merge_all(&mut held, |record| pass == InboxPass::All || !record.is_final)?;
         // A later increment may have replaced the entries that an earlier one cannot write.
         self.merge_all(&mut held, |record| pass == InboxPass::All && record.is_final)

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bundles::Health;
 use super::records::Received;
+use super::unpublished::UnpublishedBundle;
 use super::{CourierChange, CourierStore, CourierStoreError, decode, keys};
 use crate::base::private_file;
 use crate::key::PublicKey;
@@ -42,6 +43,8 @@ pub struct StoredIncrement {
     pub bundle: Blob,
     pub state: IncrementState,
     pub is_pruned: bool,
+    /// True if it has arrived without an inbox. It then goes there with the folder's next one.
+    pub lacks_inbox: bool,
     /// Counts only while the bundle is unpublished.
     pub merged: MergedEntries,
 }
@@ -136,6 +139,23 @@ impl CourierStore {
         })
     }
 
+    /// Lets an increment that has arrived without an inbox wait for one.
+    pub(crate) fn queue_for_inbox(
+        &self,
+        folder: &ReceivedFolder,
+        span: IncrementSpan,
+        record: &UnpublishedBundle,
+    ) -> Result<(), CourierStoreError> {
+        self.change(|change| {
+            let stored = change.get::<StoredIncrement>(&folder.key(span))?;
+            if let Some(increment) = stored.filter(|it| !it.is_pruned) {
+                change.put(keys::unpublished(&folder.carrier, &increment.receipt), record);
+                change.put(folder.key(span), &StoredIncrement { lacks_inbox: false, ..increment });
+            }
+            Ok(())
+        })
+    }
+
     /// Returns whether a received bundle is intact, and moves a damaged one aside.
     pub(crate) fn verify_received(&self, bundle: &Blob) -> Result<bool, CourierStoreError> {
         let health = self.received.verify(&bundle.blake3, bundle.bytes)?;
@@ -166,7 +186,13 @@ impl CourierStore {
 
 impl CourierChange<'_> {
     /// Adds a received bundle to its folder, if it is an increment with changes.
-    pub(super) fn put_increment(&mut self, carrier: &PublicKey, id: &ReceiptId, of: &Received) {
+    pub(super) fn put_increment(
+        &mut self,
+        carrier: &PublicKey,
+        id: &ReceiptId,
+        of: &Received,
+        lacks_inbox: bool,
+    ) {
         let span = of.increment.filter(|span| !span.is_empty());
         let Some((folder, span)) = ReceivedFolder::of(carrier, of).zip(span) else { return };
         let increment = StoredIncrement {
@@ -175,6 +201,7 @@ impl CourierChange<'_> {
             bundle: of.bundle,
             state: IncrementState::Unchecked,
             is_pruned: false,
+            lacks_inbox,
             merged: MergedEntries::default(),
         };
         self.put(folder.key(span), &increment);

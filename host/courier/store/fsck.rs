@@ -224,6 +224,7 @@ impl CourierChange<'_> {
                     return Ok(false);
                 }
                 self.put_received(&carrier, &id, &received);
+                self.put_increment(&carrier, &id, &received, false);
                 Ok(true)
             }
             SidecarRecord::ReceiptDropped(id) => {

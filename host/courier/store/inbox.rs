@@ -83,6 +83,7 @@ impl CourierStore {
             change.add_received(carrier, id, &received)?;
             change.remove_expired(received.stored_ms)?;
             change.put_received(carrier, id, &received);
+            change.put_increment(carrier, id, &received, unpublished.is_none());
             if let Some(unpublished) = &unpublished {
                 change.put(keys::unpublished(carrier, id), unpublished);
             }
@@ -207,7 +208,6 @@ impl CourierChange<'_> {
         self.put_live(keys::received(carrier, id), received, None);
         self.mark(keys::stored(received.stored_ms, carrier, id));
         self.mark(keys::delivered(&received.bundle.blake3, carrier, id));
-        self.put_increment(carrier, id, received);
         self.tally.received += 1;
         self.tally.received_bytes = self.tally.received_bytes.saturating_add(received.bundle.bytes);
     }

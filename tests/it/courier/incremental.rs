@@ -331,6 +331,49 @@ fn a_lost_increment_is_sent_again_and_a_pruned_one_is_not() {
 }
 
 #[test]
+fn the_only_copy_of_a_link_is_not_pruned() {
+    for words in ["field", "field --incremental"] {
+        let pair = FolderPair::new("");
+        pair.write("a", "1");
+        symlink("a", pair.alice.here.path("field/link")).unwrap();
+        pair.alice.succeeds(&format!("send {words}"));
+        pair.alice.succeeds("flush");
+        let link = pair.bob.here.path(COPY).join("link");
+        fs::remove_file(&link).unwrap();
+        symlink("mine", &link).unwrap();
+        pair.bob.succeeds("prune --older-than 0s");
+        assert_eq!(pair.bob.ids("--received").len(), 1, "{words}");
+        pair.alice.succeeds(&format!("send {words} --again"));
+        pair.alice.succeeds("flush");
+        pair.bob.succeeds("prune --older-than 0s");
+        assert!(pair.bob.ids("--received").is_empty(), "{words}");
+        assert_eq!(pair.bob.names_at("in/.kept/alice").len(), 1, "{words}");
+    }
+}
+
+#[test]
+fn increments_from_a_time_without_an_inbox_reach_it() {
+    let (alice, bob) = Side::pair("");
+    alice.add_peer("bob", &bob.key(), "http://127.0.0.1:1");
+    let stick = alice.here.path("stick").display().to_string();
+    fs::create_dir(&stick).unwrap();
+    for (day, has_inbox) in [(1, false), (2, true), (3, false), (3, true)] {
+        bob.configure(if has_inbox { "inbox = '../in'" } else { "" });
+        alice.here.file(format!("field/{day}"), "new");
+        alice.here.file("field/log", "line\n".repeat(day));
+        alice.succeeds("send field --incremental");
+        for (side, verb) in [(&alice, "export"), (&bob, "import"), (&alice, "import")] {
+            side.succeeds(&format!("{verb} {stick}"));
+        }
+        let pruned = bob.run("prune --older-than 0s --dry-run");
+        assert_eq!(pruned.stderr.contains("names no `courier.inbox`"), !has_inbox);
+    }
+    assert_eq!(bob.names_at(COPY), ["1", "2", "3", "log"]);
+    assert_eq!(bob.text_at(&format!("{COPY}/log")).lines().count(), 3);
+    assert!(!bob.here.path("in/.kept").exists());
+}
+
+#[test]
 fn a_full_inbox_is_reported_on_both_sides() {
     let pair = FolderPair::new("received_bytes_max = 400000");
     (0..30).for_each(|number| pair.write(&number.to_string(), number.to_string()));
