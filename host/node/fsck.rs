@@ -76,6 +76,8 @@ impl DataDir {
         let runtimes = Runtimes::in_state(&self.state());
         let problems = [
             texts(modules.list()?.iter().filter_map(|module| modules.read(&module.digest).err())),
+            texts(modules.list()?.into_iter().filter_map(|module| module.record.err())),
+            modules.damaged_names()?,
             texts(
                 runtimes.list()?.iter().filter_map(|(_, runtime)| runtimes.root_of(runtime).err()),
             ),

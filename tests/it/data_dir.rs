@@ -97,6 +97,18 @@ fn fsck_names_damage_and_repairs_it_only_on_request() {
 }
 
 #[test]
+fn fsck_names_a_damaged_name_of_a_module() {
+    let here = Workplace::new();
+    here.file("a.wat", r#"(module (memory (export "memory") 1) (func (export "_start")))"#);
+    for _ in 0..2 {
+        assert_eq!([here.run("module add a.wat --name a").code, here.run("fsck").code], [0, 0]);
+        flip_middle(&here, "modules/names/a");
+        let ran = here.run("fsck");
+        assert!(ran.code == 1 && ran.stderr.contains("modules/names/a`"), "{ran:?}");
+    }
+}
+
+#[test]
 fn a_backup_replaces_only_an_unfinished_one() {
     let here = used();
     for occupied in [".", "node-data"] {

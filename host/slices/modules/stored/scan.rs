@@ -6,6 +6,7 @@ use super::files::{TEMPORARY, delete, entries};
 use super::index::ModuleIndex;
 use super::{StoredError, StoredModules};
 use crate::digest::Digest;
+use crate::modules::ModuleKey;
 
 impl StoredModules {
     pub(super) fn scan(&self) -> Result<ModuleIndex, StoredError> {
@@ -29,6 +30,22 @@ impl StoredModules {
             }
         }
         Ok(index)
+    }
+
+    /// Returns a message for each name that leads to no module.
+    #[doc(hidden)]
+    pub fn damaged_names(&self) -> Result<Vec<String>, StoredError> {
+        let mut problems = Vec::new();
+        for name in entries(&self.directory.join("names"))?.iter().flat_map(|name| name.parse()) {
+            if self.named(&name)?.is_none_or(|it| self.find(&ModuleKey::Digest(it.digest)).is_err())
+            {
+                problems.push(format!(
+                    "`{}` names no stored module; add the module again, or remove that file",
+                    self.name_path(&name).display()
+                ));
+            }
+        }
+        Ok(problems)
     }
 
     /// Removes the leftovers of a crash.
