@@ -77,6 +77,10 @@ impl Courier {
         received: &Received,
         copy: &mut dyn Write,
     ) -> anyhow::Result<String> {
+        anyhow::ensure!(
+            received.increment.is_none(),
+            "it has only the changes of a folder; `node courier save {id}` writes the folder"
+        );
         let mut file = self.open_received(received)?;
         std::io::copy(&mut file.content, copy)?;
         Ok(file.file_name(id) + if file.is_folder() { ".tar" } else { "" })

@@ -11,7 +11,6 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{anyhow, ensure};
-use compute_layout::paths::is_of_system;
 
 use crate::attributes::FileAttributes;
 use crate::base::node_files::NodeFiles;
@@ -114,8 +113,7 @@ impl FolderScan<'_> {
 
     fn names_in(&self, directory: &Path) -> io::Result<BTreeSet<OsString>> {
         self.nodes.check(File::open(directory)?)?;
-        let names = fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name()));
-        names.filter(|name| !name.as_ref().is_ok_and(|name| is_of_system(name))).collect()
+        fs::read_dir(directory)?.map(|entry| Ok(entry?.file_name())).collect()
     }
 
     fn entry(&mut self, at: ScannedPath<'_>) -> anyhow::Result<()> {

@@ -165,9 +165,10 @@ impl Packer<'_> {
         for entry in fs::read_dir(from)? {
             let entry = entry?;
             let name = entry.file_name();
-            if self.folder.patterns.excludes(&path.join(&name), entry.file_type()?.is_dir()) {
+            let is_folder = entry.file_type()?.is_dir();
+            if is_of_system(&name) || self.folder.patterns.excludes(&path.join(&name), is_folder) {
                 self.excluded += 1;
-            } else if !is_of_system(&name) {
+            } else {
                 names.push(name);
             }
         }

@@ -29,6 +29,7 @@ pub struct SendReport {
     /// True if messages name their files.
     pub is_list: bool,
     pub excluded: u64,
+    pub has_patterns: bool,
     pub grown: Vec<PathBuf>,
     /// The files of each note, by its kind and text.
     pub notes: BTreeMap<(&'static str, String), Vec<PathBuf>>,
@@ -102,7 +103,8 @@ impl SendReport {
         }
         if self.excluded > 0 {
             let noun = if self.excluded == 1 { "file or folder" } else { "files or folders" };
-            print_error("note", &format_args!("excluded {} {noun}", count(self.excluded)));
+            let why = if self.has_patterns { "" } else { " that systems add, like .DS_Store" };
+            print_error("note", &format_args!("excluded {} {noun}{why}", count(self.excluded)));
         }
     }
 }

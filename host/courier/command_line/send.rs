@@ -49,6 +49,7 @@ pub fn send(
             file.path.display()
         );
     }
+    let has_patterns = !arguments.exclude.is_empty();
     let mut sending = SendSession {
         node,
         seal: Seal::of(&arguments, node)?,
@@ -60,6 +61,7 @@ pub fn send(
         report: SendReport {
             json,
             is_list,
+            has_patterns,
             excluded: (given - paths.len()) as u64,
             grown: Vec::new(),
             notes: BTreeMap::new(),

@@ -191,7 +191,13 @@ fn received(listing: &CourierListing, now_ms: u64) -> Markup {
             it.carrier_name.as_ref().map_or_else(|| short(&it.carrier), |name| html! { (name) }),
             html! { (bytes(it.bundle.bytes)) },
             ago(it.stored_ms, now_ms),
-            html! { a href={ "courier/received/" (it.carrier) "/" (it.id) } { "Save" } },
+            html! {
+                @if it.is_increment {
+                    code { "courier save " (it.id.to_string()[..12]) }
+                } @else {
+                    a href={ "courier/received/" (it.carrier) "/" (it.id) } { "Save" }
+                }
+            },
         ]
     });
     let columns = [Text("Bundle"), Text("From"), Number("Size"), Text("Arrived"), Text("Action")];

@@ -7,6 +7,7 @@ use anyhow::{Context as _, anyhow, bail};
 use compute_folders::{FolderCatalog, FolderScan, IncrementPacker, ScanNote, SentFolder};
 use compute_interface::client::{BlockingClient, runtime};
 use compute_interface::terminal::{ExitStatus, print_error};
+use compute_layout::paths::is_of_system;
 
 use super::{SendSession, opened, send_to_own_node};
 use crate::SendError;
@@ -80,7 +81,9 @@ impl SendSession<'_> {
         };
         let name = name.file_name();
         let packer = IncrementPacker::new(name, catalog, sent, bytes_max, &node.cache, submit)?;
-        let excludes = &|path: &Path, is_folder| patterns.excludes(path, is_folder);
+        let excludes = &|path: &Path, is_folder| {
+            path.file_name().is_some_and(is_of_system) || patterns.excludes(path, is_folder)
+        };
         let on_note = &mut |path: &Path, note| tally.add(source.path.join(path), note);
         FolderScan { root, excludes, deletes, nodes, is_interrupted, packer, on_note }.run()
     }
