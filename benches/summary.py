@@ -7,7 +7,7 @@ from dataclasses import dataclass
 HEADER = "| task | result | ratio | peer |\n|---|---|---|---|"
 # Each task, with its subject and a pattern for its cases. The worst ratios belong here too.
 TASKS = [
-    ("`compare` two guests on 200 inputs", "compare", "two builds .*"),
+    ("`compare` two guests on 200 inputs", "compare", "two builds .*, 200 inputs .*"),
     ("resize an 11-megapixel photo", "images", "one photo"),
     ("convert 3 s of 360p video to WebM", "video", ".* to webm, CPU time"),
     ("its size at equal quality (PSNR)", "video", ".* to webm, size .*"),

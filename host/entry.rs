@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use crate::commands::{SEARCH_COMMAND, serve_search};
+use crate::commands::{SEARCH_COMMAND, serve_if_search_child, serve_search};
 use crate::sandbox;
 use crate::verify::{VERIFY_COMMAND, serve_one_job};
 
@@ -12,5 +12,6 @@ use crate::verify::{VERIFY_COMMAND, serve_one_job};
 pub fn serve_if_child() -> io::Result<&'static Path> {
     sandbox::serve_subcommand(VERIFY_COMMAND, serve_one_job);
     sandbox::serve_subcommand(SEARCH_COMMAND, serve_search);
+    serve_if_search_child();
     sandbox::serve_if_child()
 }

@@ -1,5 +1,6 @@
 """`compare` of two guests with its default samples, beside one `run --no-cache` of each. Their code
-is compiled already. Memory is the peak resident size of the command's largest process.
+is compiled already. Memory is the peak resident size of the command's largest process. The
+build is without `jemalloc`.
 """
 
 import random
@@ -41,12 +42,13 @@ def peak_mb(node: Node, guests: list[Path], inputs: Path) -> float:
 def rows(bench: Bench) -> Iterator[Row]:
     node = bench.node()
     builds = [build(node, level) for level in "3s"]
-    for lines in (100, 10_000):
-        inputs = orders(bench, 200, lines)
+    for files, lines, rounds, aim in ((200, 100, 9, 2), (200, 10_000, 9, 2), (20_000, 2, 3, 0.7)):
+        inputs = orders(bench, files, lines)
         ways = [partial(way, node, builds, inputs) for way in (runs_ms, compare_ms)]
         bench.medians(1, *ways)
-        ran, compared = bench.medians(9, *ways)
-        yield Row(f"two builds of a Rust program, 200 inputs of {lines:,} lines", "ms", compared, ran, "`run`", 2)
+        ran, compared = bench.medians(rounds, *ways)
+        case = f"two builds of a Rust program, {files:,} inputs of {lines:,} lines"
+        yield Row(case, "ms", compared, ran, "`run`", aim)
 
     few, many = bench.medians(3, *(partial(peak_mb, node, builds, orders(bench, n, 100)) for n in (1_000, 10_000)))
     yield Row("memory for 10,000 inputs", "MB", many, few, "1,000 inputs", 1.25)

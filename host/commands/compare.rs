@@ -2,6 +2,7 @@
 
 mod paths;
 mod guests;
+mod search;
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -10,6 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use clap::Args;
 
+use self::search::SearchArgs;
 use crate::engines::{Engines, parse_engines};
 use crate::verdict::{colored, exit_status};
 use crate::verify::print_verdict_text;
@@ -20,10 +22,11 @@ use compute_batch::inputs::InputFilter;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{FileLists, NewFiles, Session, Spool};
 use compute_compare::{
-    Aspect, ComparedInput, Comparison, ComparisonReport, ExpectedResults, JUNIT_START,
-    ReportOptions,
+    Aspect, ComparedInput, Comparison, ComparisonReport, ComparisonRules, ExpectedResults,
+    JUNIT_START, ReportOptions,
 };
 use compute_interface::terminal::progress_bar;
+use compute_search::{SearchEnd, SearchReport};
 use compute_slices::defaults::JOBS_MAX;
 use compute_slices::modules::ModuleName;
 
@@ -52,6 +55,16 @@ pub struct CompareArgs {
     /// Compare only these, separated by commas [default: all]
     #[arg(long, value_name = "ASPECTS", value_delimiter = ',')]
     only: Vec<Aspect>,
+    /// Exit codes that are answers as 0 is, separated by commas
+    #[arg(long, value_name = "CODES", value_delimiter = ',')]
+    answer_codes: Vec<i32>,
+    /// Let decimal numbers in text differ by so much, such as 1e-9: relative above 1, and absolute
+    /// below
+    #[arg(long, value_name = "NUMBER", value_parser = parse_tolerance)]
+    tolerance: Option<f64>,
+    /// Compare nothing for an input that the first guest, or its expected result, rejects
+    #[arg(long)]
+    ignore_rejected: bool,
     /// The number of differences that are explained and shrunk
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<usize>(1..=10_000))]
     explain: usize,
@@ -63,12 +76,18 @@ pub struct CompareArgs {
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = duration)]
     #[arg(requires = "shrink")]
     shrink_budget: Duration,
+    #[command(flatten)]
+    search: SearchArgs,
     /// Fail if a guest needs so much more gas than the first one, such as 5%
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     gas_increase_max: Option<f64>,
     /// Fail if a result depends on the seed or the time
     #[arg(long)]
     strict: bool,
+    /// Fail if guests trap alike, an input is unread or is a program, or an expected result has no
+    /// input
+    #[arg(long)]
+    require_all: bool,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi. The first runs all inputs,
     /// and the others a sample [default: all that are quick enough]
     #[arg(long, value_name = "ENGINES", value_parser = parse_engines)]
@@ -100,6 +119,8 @@ pub struct CompareArgs {
 const COMPARE_EXAMPLES: &str = "\
 Examples:
   node compare old.wasm new.wasm inputs/ --shrink
+  node compare old.wasm new.wasm seeds/ --search --corpus found/
+  node compare parser.wasm seeds/ --search=1000000
   node compare reference.py port.wasm inputs/*.csv --junit report.xml
   node compare new.wasm inputs/ --expected results/ --gas-increase-max 5%
   node compare --guest old.wasm --guest new.wasm scripts/*.js
@@ -119,28 +140,35 @@ fn parse_percent(text: &str) -> Result<f64, &'static str> {
     }
 }
 
+fn parse_tolerance(text: &str) -> Result<f64, &'static str> {
+    let number = text.parse().ok().filter(|number| (0.0..1.0).contains(number));
+    number.ok_or("a number from 0 to below 1 is expected, such as 1e-9")
+}
+
 pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitStatus> {
+    // A user who names several guests by their option has said which paths are inputs.
+    let has_named_guests = args.guests.len() > 1;
     args.take_guests(session)?;
     ensure!(
-        args.guests.len() > 1 || args.shrink.is_none(),
+        args.guests.len() > 1 || args.shrink.is_none() || args.search.search.is_some(),
         "--shrink needs two guests that differ; name another"
     );
     let mut spool = Spool::default();
     let inputs = args.inputs(session, &mut spool)?;
     let expected = args.expected_results(&inputs, &mut spool)?;
     let verifier = &guest::verifier(session).on_all_cores();
-    let mut aspects = Aspect::ALL.to_vec();
-    aspects.retain(|aspect| args.only.is_empty() || args.only.contains(aspect));
-    let comparison = Comparison {
+    let mut comparison = Comparison {
         verifier,
         expected,
         guests: args.compared_guests(verifier, session, &mut spool)?,
         inputs,
-        aspects,
+        rules: args.rules(),
         threads: args.jobs.unwrap_or_else(cores),
         bar: progress_bar(0, BAR),
     };
     comparison.bar.enable_steady_tick(BAR_INTERVAL);
+    let searched =
+        args.search.run(&mut comparison).inspect_err(|_| comparison.bar.finish_and_clear())?;
     let mut report = comparison.report(&ReportOptions {
         engines: args.engines.clone().map(|engines| engines.0),
         sample: args.sample,
@@ -148,18 +176,27 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         shrink_budget: args.shrink.is_some().then_some(args.shrink_budget),
         gas_increase_percent_max: args.gas_increase_max,
         is_strict: args.strict,
+        requires_all: args.require_all,
+        programs: if has_named_guests { Vec::new() } else { args.native_programs() },
+        search: searched.search.as_ref().map(SearchReport::totals),
     });
     comparison.bar.finish_and_clear();
+    searched.add_to(&mut report);
     // A file that cannot be written must not cost the report.
     let written = [
         args.write_shrunk(&mut report, &comparison, session),
         args.write_junit(&report, &comparison, session),
     ];
     let text =
-        if args.json { serde_json::to_string(&report)? + "\n" } else { colored_text(&report) };
+        if args.json { format!("{}\n", searched.json(&report)?) } else { colored_text(&report) };
     print_verdict_text(&text)?;
     let mut status = exit_status(&report.verdict);
-    for error in written.into_iter().filter_map(Result::err) {
+    if status == ExitStatus::Done
+        && searched.search.is_some_and(|it| it.end == SearchEnd::Interrupt)
+    {
+        status = ExitStatus::Interrupted;
+    }
+    for error in written.into_iter().filter_map(Result::err).chain(searched.errors) {
         print_error("error", &format_args!("{error:#}"));
         status = ExitStatus::Error;
     }
@@ -175,6 +212,17 @@ fn colored_text(report: &ComparisonReport) -> String {
 }
 
 impl CompareArgs {
+    fn rules(&self) -> ComparisonRules {
+        let mut aspects = Aspect::ALL.to_vec();
+        aspects.retain(|aspect| self.only.is_empty() || self.only.contains(aspect));
+        ComparisonRules {
+            aspects,
+            answer_codes: self.answer_codes.clone(),
+            tolerance: self.tolerance,
+            ignores_rejected: self.ignore_rejected,
+        }
+    }
+
     fn expected_results(
         &self,
         inputs: &[ComparedInput],

@@ -36,6 +36,7 @@ use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
 use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand};
 use compute_remote::OnRemote;
+pub use compute_search::serve_if_search_child;
 use compute_slices::runs::RetryRun;
 pub use compute_verifier::{SEARCH_COMMAND, nodejs, serve_search};
 

@@ -1,5 +1,6 @@
 //! `node verify`, `diff` and `doctor`.
 
+mod beside;
 mod programs;
 mod show;
 mod many;

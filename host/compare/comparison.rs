@@ -2,18 +2,23 @@
 
 use std::time::Duration;
 
-use compute_rerun::{EngineJob, SliceSource, Verifier};
+use compute_rerun::{Detail, EngineJob, SliceSource, Verifier};
+use compute_sandbox::Outcome;
 use compute_sandbox::digest::Digest;
 use indicatif::ProgressBar;
 
 use crate::expected::ExpectedResults;
 use crate::guest::{ComparedGuest, ComparedInput, DEFAULT_SEED, HiddenInputs, run_jobs};
 use crate::judgement::Judgement;
-use crate::result::{Aspect, GuestResult, KnownFiles, NoResult, SideResult, WorldUse};
+use crate::result::{KnownFiles, NoResult, RunClass, SideResult, WorldUse};
+use crate::rules::{Aspect, ComparisonRules};
 use crate::schedule::in_chunks;
 
 /// Bytes of code from which a guest is compiled beforehand, and not by each thread.
 const PRECOMPILED_BYTES_MIN: u64 = 256 << 10;
+
+/// Trials whose outputs one thread has in memory, to apply a tolerance.
+const WITH_CONTENTS_MAX: usize = 8;
 
 pub struct Comparison<'a> {
     pub verifier: &'a Verifier,
@@ -22,7 +27,7 @@ pub struct Comparison<'a> {
     /// At least one. All get the seed and the time of the first.
     pub guests: Vec<ComparedGuest>,
     pub inputs: Vec<ComparedInput>,
-    pub aspects: Vec<Aspect>,
+    pub rules: ComparisonRules,
     pub threads: usize,
     pub bar: ProgressBar,
 }
@@ -38,7 +43,8 @@ pub struct Trial {
 #[derive(Clone, Copy)]
 pub struct ResultSummary {
     pub fingerprint: Digest,
-    pub is_done: bool,
+    pub outcome: Outcome,
+    pub class: RunClass,
     pub is_edited: bool,
     pub gas: Option<u64>,
     pub world: WorldUse,
@@ -52,6 +58,13 @@ pub struct TrialRecord {
     /// The aspects that the expected result does not record, and the files that it does.
     pub unrecorded: Vec<Aspect>,
     pub known_files: KnownFiles,
+}
+
+impl TrialRecord {
+    pub fn class(&self) -> RunClass {
+        let classes = self.sides.iter().map(|side| side.map_or(RunClass::Stopped, |it| it.class));
+        classes.max().filter(|_| !self.judgement.is_ignored).unwrap_or(RunClass::Rejected)
+    }
 }
 
 impl Comparison<'_> {
@@ -69,7 +82,13 @@ impl Comparison<'_> {
         self.guests.get(side.checked_sub(usize::from(self.expected.is_some()))?)
     }
 
-    pub(crate) fn hidden(&self) -> HiddenInputs {
+    /// Returns the first guest that has no result where one is needed.
+    pub(crate) fn stopped_side(&self, record: &TrialRecord) -> Option<usize> {
+        let mut undecided = record.judgement.undecided.iter().map(|(side, _)| *side);
+        undecided.find(|side| self.guest_of(*side).is_some() && record.sides[*side].is_none())
+    }
+
+    pub fn hidden(&self) -> HiddenInputs {
         let world = &self.guests[0].settings.world;
         HiddenInputs { seed: world.seed.unwrap_or(DEFAULT_SEED), time_unix_ms: world.time_unix_ms }
     }
@@ -79,7 +98,7 @@ impl Comparison<'_> {
         guest.job(&input.file, input.slice.clone(), trial.hidden)
     }
 
-    pub(crate) fn begin_phase(&self, name: &'static str, steps: usize) {
+    pub fn begin_phase(&self, name: &'static str, steps: usize) {
         self.bar.set_position(0);
         self.bar.set_message(name);
         self.bar.set_length(steps as u64);
@@ -97,29 +116,53 @@ impl Comparison<'_> {
             self.bar.inc(1);
         }
         let trials: Vec<_> = (0..self.inputs.len()).map(|input| Trial { input, hidden }).collect();
-        self.run_trials("inputs", &trials)
+        self.begin_phase("inputs", trials.len());
+        self.run_trials(&trials)
     }
 
-    pub(crate) fn run_trials(&self, phase: &'static str, trials: &[Trial]) -> Vec<TrialRecord> {
-        self.begin_phase(phase, trials.len());
+    pub(crate) fn run_trials(&self, trials: &[Trial]) -> Vec<TrialRecord> {
         in_chunks(trials, self.threads, |chunk| {
-            let mut trial_time = Duration::ZERO;
-            let mut of_guests = Vec::new();
-            for guest in &self.guests {
-                let jobs: Vec<_> = chunk.iter().map(|trial| self.job(guest, *trial)).collect();
-                let series = run_jobs(self.verifier, &jobs);
-                trial_time += series.run_time;
-                of_guests.push(series.results.into_iter());
-            }
-            let mut records = Vec::new();
-            for trial in chunk {
-                let mut results = Vec::from_iter(self.expected_of(*trial));
-                results.extend(of_guests.iter_mut().filter_map(Iterator::next));
-                records.push(self.record(*trial, &results));
+            let (mut records, trial_time) = self.run_chunk(chunk, Detail::Digests);
+            if self.rules.tolerance.is_some() {
+                self.judge_contents(&mut records);
             }
             self.bar.inc(chunk.len() as u64);
             (records, trial_time)
         })
+    }
+
+    /// Also returns the usual time of one trial.
+    fn run_chunk(&self, chunk: &[Trial], detail: Detail) -> (Vec<TrialRecord>, Duration) {
+        let mut trial_time = Duration::ZERO;
+        let mut of_guests = Vec::new();
+        for guest in &self.guests {
+            let job =
+                |trial: &Trial| EngineJob { observes: Some(detail), ..self.job(guest, *trial) };
+            let series = run_jobs(self.verifier, &chunk.iter().map(job).collect::<Vec<_>>());
+            trial_time += series.run_time;
+            of_guests.push(series.results.into_iter());
+        }
+        let mut records = Vec::new();
+        for trial in chunk {
+            let mut results = Vec::from_iter(self.expected_of(*trial));
+            results.extend(of_guests.iter_mut().filter_map(Iterator::next));
+            records.push(self.record(*trial, &results));
+        }
+        (records, trial_time)
+    }
+
+    /// Repeats the trials whose digests differ.
+    fn judge_contents(&self, records: &mut [TrialRecord]) {
+        let mut differing: Vec<_> =
+            records.iter_mut().filter(|it| !it.judgement.mismatches.is_empty()).collect();
+        for group in differing.chunks_mut(WITH_CONTENTS_MAX) {
+            let trials: Vec<_> = group.iter().map(|record| record.trial).collect();
+            for (record, judged) in
+                group.iter_mut().zip(self.run_chunk(&trials, Detail::Contents).0)
+            {
+                **record = judged;
+            }
+        }
     }
 
     pub(crate) fn expected_of(&self, trial: Trial) -> Option<SideResult> {
@@ -128,25 +171,28 @@ impl Comparison<'_> {
             return Some(Err(NoResult::Failed("it is of another seed or time".to_owned())));
         }
         let result =
-            expected.read(&self.inputs[trial.input], &self.guests[0].settings, &self.aspects);
+            expected.read(&self.inputs[trial.input], &self.guests[0].settings, &self.rules.aspects);
         Some(result.map_err(|error| NoResult::Failed(format!("{error:#}"))))
     }
 
     fn record(&self, trial: Trial, results: &[SideResult]) -> TrialRecord {
-        let summary = |result: &GuestResult| ResultSummary {
-            fingerprint: result.fingerprint(&self.aspects),
-            is_done: result.outcome.is_done(),
-            is_edited: result.is_edited,
-            gas: result.gas,
-            world: result.world,
+        let summary = |side: &SideResult| {
+            side.as_ref().ok().map(|result| ResultSummary {
+                fingerprint: result.fingerprint(&self.rules.aspects),
+                outcome: result.outcome,
+                class: RunClass::of(side, &self.rules),
+                is_edited: result.is_edited,
+                gas: result.gas,
+                world: result.world,
+            })
         };
         let first = results[0].as_ref();
         let is_unrecorded = |aspect: &Aspect| first.is_ok_and(|first| !first.records(*aspect));
         TrialRecord {
             trial,
-            sides: results.iter().map(|result| result.as_ref().ok().map(summary)).collect(),
-            judgement: Judgement::of(results, &self.aspects),
-            unrecorded: self.aspects.iter().copied().filter(is_unrecorded).collect(),
+            sides: results.iter().map(summary).collect(),
+            judgement: Judgement::of(results, &self.rules),
+            unrecorded: self.rules.aspects.iter().copied().filter(is_unrecorded).collect(),
             known_files: first.map_or(KnownFiles::All, |first| first.known_files),
         }
     }

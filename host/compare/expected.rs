@@ -1,10 +1,10 @@
 //! `ExpectedResults`: files that stand in for a guest, such as those of `run --out`.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use compute_batch::inputs::{InputFilter, WantedFiles, path_ends};
+use compute_batch::inputs::{InputFilter, WantedFiles, is_hidden, path_ends};
 use compute_batch::{files, tree};
 use compute_proof::{JSON_BYTES_MAX, Job, SliceProof};
 use compute_rerun::{ChangedFile, FileChange};
@@ -16,7 +16,8 @@ use compute_sandbox::{
 use compute_slices::job::RunSettings;
 
 use crate::guest::{ComparedInput, DEFAULT_SEED};
-use crate::result::{Aspect, GuestResult, KnownFiles, PRINTED, ResultHash, WorldUse, written};
+use crate::result::{GuestResult, KnownFiles, PRINTED, ResultHash, WorldUse, written};
+use crate::rules::Aspect;
 
 /// No run has a longer output than a guest's whole memory.
 const OUTPUT_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
@@ -62,6 +63,19 @@ impl ExpectedResults {
         self.by_stem.values().flatten().map(PathBuf::as_path)
     }
 
+    /// Returns the results of no input: the other files with the extension of one that is used.
+    pub(crate) fn unused(&self, inputs: &[ComparedInput]) -> BTreeSet<PathBuf> {
+        let used: HashSet<_> = inputs.iter().filter_map(|input| self.find(input).ok()).collect();
+        let extensions: HashSet<_> = used.iter().map(|path| path.extension()).collect();
+        let mut unused = BTreeSet::from_iter(self.files().map(as_output));
+        unused.retain(|path| {
+            extensions.contains(&path.extension())
+                && !path.ancestors().any(|it| used.contains(it))
+                && !path.ancestors().take_while(|it| *it != self.path).any(is_hidden)
+        });
+        unused
+    }
+
     /// Returns the names that the result of `input` may have, in the order of the search.
     fn names_of(&self, input: &ComparedInput) -> Vec<PathBuf> {
         let own = &input.result_name;
@@ -73,12 +87,7 @@ impl ExpectedResults {
     /// Returns the path of the output for `input`. An empty output with a proof has no file.
     fn find(&self, input: &ComparedInput) -> anyhow::Result<PathBuf> {
         if !self.path.is_dir() {
-            let is_proof = self.path.extension() == Some("proof".as_ref());
-            return Ok(if is_proof {
-                self.path.with_extension("output")
-            } else {
-                self.path.clone()
-            });
+            return Ok(as_output(&self.path));
         }
         let source = &input.file.source;
         let itself = source.canonicalize().ok();
@@ -131,6 +140,8 @@ impl ExpectedResults {
             input: None,
             gas: None,
             outcome: Outcome::Done,
+            // Only a guest can make an input count as read.
+            has_read_input: false,
             output: Some(written(Vec::new())),
             files: BTreeMap::new(),
             known_files: KnownFiles::None,
@@ -161,6 +172,12 @@ impl ExpectedResults {
         ensure!(compared.iter().any(is_known), "it does not record the {wanted}; change --only");
         Ok(result)
     }
+}
+
+/// Returns the path of the output for that of a proof, and any other path as it is.
+fn as_output(path: &Path) -> PathBuf {
+    let is_proof = path.extension() == Some("proof".as_ref());
+    if is_proof { path.with_extension("output") } else { path.to_owned() }
 }
 
 fn unreadable(path: &Path) -> String {

@@ -1,30 +1,27 @@
 //! `Explanation`: all that an author needs to understand one difference.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use anyhow::{Context as _, bail};
 use compute_base::text::printable;
-use compute_batch::files;
-use compute_rerun::{ChangedFile, Detail, EngineJob, FileChange, SliceSource};
+use compute_rerun::{
+    ChangedFile, Detail, EngineJob, FileChange, backtrace_of_job, has_backtrace, is_backtrace_quick,
+};
 use compute_sandbox::OutputSource;
 use serde::{Serialize, Serializer};
 
-use crate::comparison::{Comparison, Trial};
+use crate::comparison::{Comparison, Trial, TrialRecord};
 use crate::excerpt::{Excerpt, end_of_log};
-use crate::guest::{ComparedGuest, run_jobs};
-use crate::judgement::Mismatch;
-use crate::result::{Aspect, GuestResult, SideResult};
-use crate::shrink::{BatchTest, shrink};
+use crate::guest::run_jobs;
+use crate::numbers::distance;
+use crate::result::{NoResult, SideResult};
+use crate::rules::{Aspect, ComparisonRules};
+use crate::shrink::ShrinkBudget;
+use crate::symptom::Symptom;
 
 const SHOWN_FILES_MAX: usize = 3;
 
-/// Longest input that is shrunk. It is in memory several times.
-const SHRUNK_BYTES_MAX: u64 = 1 << 30;
-
-/// A candidate may send a guest into an endless loop, so it gets little more gas than the input.
-const CANDIDATE_GAS_FACTOR: u64 = 4;
-const CANDIDATE_GAS_MIN: u64 = 100_000_000;
+/// A greater distance of numbers is hardly one of rounding.
+const SUGGESTED_TOLERANCE_MAX: f64 = 0.01;
 
 #[derive(Serialize)]
 pub struct Explanation {
@@ -45,6 +42,7 @@ pub struct ExplainedSide {
     pub outcome: String,
     /// The end of the log.
     pub log: Vec<String>,
+    pub backtrace: Vec<String>,
     /// Empty for an expected result.
     #[serde(serialize_with = "as_line")]
     pub command: Vec<String>,
@@ -68,34 +66,48 @@ pub struct ShrunkInput {
 }
 
 impl Comparison<'_> {
-    fn with_contents(&self, job: EngineJob) -> SideResult {
-        let job = EngineJob { observes: Some(Detail::Contents), ..job };
-        run_jobs(self.verifier, &[job]).results.remove(0)
+    /// A stopped run is not repeated, because it may take long.
+    fn with_contents(&self, record: &TrialRecord, side: usize) -> Option<SideResult> {
+        if let Some((_, why)) = record.judgement.undecided.iter().find(|(it, _)| *it == side) {
+            return Some(Err(NoResult::Failed(why.clone())));
+        }
+        let Some(guest) = self.guest_of(side) else { return self.expected_of(record.trial) };
+        let job = EngineJob { observes: Some(Detail::Contents), ..self.job(guest, record.trial) };
+        run_jobs(self.verifier, &[job]).results.pop()
+    }
+
+    /// The command that repeats the run also shows a backtrace that takes long.
+    fn backtrace(&self, trial: Trial, side: usize, result: &SideResult) -> Option<Vec<String>> {
+        let gas = result.as_ref().ok().filter(|result| has_backtrace(result.outcome))?.gas?;
+        let guest = self.guest_of(side).filter(|it| is_backtrace_quick(it.guest.wasm(), gas))?;
+        backtrace_of_job(self.verifier, &guest.guest, &self.job(guest, trial).inputs).ok()
     }
 
     /// Runs a trial again on these sides. The first two are diffed.
-    pub(crate) fn explain(&self, trial: Trial, sides: &[usize], why: String) -> Explanation {
+    pub(crate) fn explain(
+        &self,
+        record: &TrialRecord,
+        sides: &[usize],
+        why: String,
+    ) -> Explanation {
+        let trial = record.trial;
         let input = &self.inputs[trial.input].file.source;
-        let result = |side: &usize| match self.guest_of(*side) {
-            Some(guest) => Some(self.with_contents(self.job(guest, trial))),
-            None => self.expected_of(trial),
-        };
-        let results: Vec<_> = sides.iter().filter_map(result).collect();
+        let results: Vec<_> =
+            sides.iter().filter_map(|it| self.with_contents(record, *it)).collect();
         let mut explanation = Explanation {
             index: trial.input,
             input: input.display().to_string(),
             why,
             aspects: Vec::new(),
             sides: Vec::new(),
-            diff: Vec::new(),
+            diff: diff(&results, &self.rules),
             shrunk: None,
         };
         let mut file = None;
         if let [Ok(old), Ok(new)] = &results[..] {
-            explanation.aspects = old.differences(new, &self.aspects);
-            explanation.diff = diff(old, new, &explanation.aspects);
+            explanation.aspects = old.differences(new, &self.rules);
             if explanation.aspects == [Aspect::Files] {
-                file = old.differing_files(new).pop_first();
+                file = old.differing_files(new, &self.rules).pop_first();
             }
         }
         for (side, result) in sides.iter().zip(&results) {
@@ -117,68 +129,41 @@ impl Comparison<'_> {
                 guest.command("run", input, trial.hidden, &output)
             });
             let name = self.side_names().swap_remove(*side);
-            explanation.sides.push(ExplainedSide { name, outcome, log, command });
+            let backtrace = self.backtrace(trial, *side, result).unwrap_or_default();
+            explanation.sides.push(ExplainedSide { name, outcome, log, backtrace, command });
         }
         explanation
     }
 
-    /// Finds a short input with the same mismatch. `gas` is the most that a side has used.
-    pub(crate) fn shrink(
+    pub(crate) fn explain_shrunk(
         &self,
-        trial: Trial,
-        mismatch: &Mismatch,
-        gas: u64,
-        budget: Duration,
+        record: &TrialRecord,
+        symptom: &Symptom,
+        budget: ShrinkBudget,
     ) -> anyhow::Result<ShrunkInput> {
-        let [Some(old), Some(new)] = mismatch.sides.map(|side| self.guest_of(side)) else {
-            bail!("an expected result is of one input only; name the guest that has computed it");
-        };
-        let input = &self.inputs[trial.input];
-        let bytes = match &input.slice {
-            SliceSource::File(path) => files::read_up_to(path, SHRUNK_BYTES_MAX)?,
-            SliceSource::Bytes(bytes) => bytes.to_vec(),
-        };
-        let gas_max = gas.saturating_mul(CANDIDATE_GAS_FACTOR).max(CANDIDATE_GAS_MIN);
-        let job = |guest: &ComparedGuest, bytes: &[u8]| {
-            let mut job = guest.job(&input.file, SliceSource::Bytes(bytes.into()), trial.hidden);
-            job.inputs.settings.limits.gas = guest.settings.limits.gas.min(gas_max);
-            job
-        };
-        let is_same_kind = |pair: (&SideResult, &SideResult)| {
-            let (Ok(old), Ok(new)) = pair else { return false };
-            Mismatch::of(mismatch.sides, [old, new], &self.aspects).as_ref() == Some(mismatch)
-        };
-        let shrunk = shrink(bytes, budget, |candidates| {
-            let [old, new] = [old, new].map(|guest| {
-                let jobs: Vec<_> = candidates.iter().map(|bytes| job(guest, bytes)).collect();
-                run_jobs(self.verifier, &jobs)
-            });
-            BatchTest {
-                first_failing: old.results.iter().zip(&new.results).position(is_same_kind),
-                candidate_time: old.run_time + new.run_time,
-            }
-        });
-        let [old, new] = [old, new].map(|guest| self.with_contents(job(guest, &shrunk.bytes)).ok());
-        let (old, new) = old.zip(new).context("a run on the shrunk input has failed")?;
+        let (shrunk, results) = self.shrink(record, symptom, budget)?;
+        let input = &self.inputs[record.trial.input];
         let is_stdin = input.file.source == Path::new("-");
         Ok(ShrunkInput {
             path: None,
             name: if is_stdin { "stdin".into() } else { input.result_name.clone() },
             bytes: shrunk.bytes,
             is_minimal: shrunk.is_minimal,
-            diff: diff(&old, &new, &mismatch.aspects),
+            diff: diff(&results, &self.rules),
         })
     }
 }
 
 /// Returns a heading for each difference, with its excerpt indented below.
-fn diff(old: &GuestResult, new: &GuestResult, differing: &[Aspect]) -> Vec<String> {
+fn diff(results: &[SideResult], rules: &ComparisonRules) -> Vec<String> {
+    let [Ok(old), Ok(new)] = results else { return Vec::new() };
+    let differing = old.differences(new, rules);
     let mut lines = Vec::new();
     if differing.contains(&Aspect::Output) {
         lines.extend(diff_of("the output", old.output.as_ref(), new.output.as_ref()));
     }
     if differing.contains(&Aspect::Files) {
-        let paths = old.differing_files(new);
+        let paths = old.differing_files(new, rules);
         for path in paths.iter().take(SHOWN_FILES_MAX) {
             let name = format!("`{}`", printable(path));
             lines.extend(diff_of(&name, old.files.get(*path), new.files.get(*path)));
@@ -203,6 +188,11 @@ fn diff_of(name: &str, old: Option<&ChangedFile>, new: Option<&ChangedFile>) -> 
         let excerpt = Excerpt::of(&old.bytes, &new.bytes);
         let mut lines = vec![format!("{name} differs {}:", excerpt.place)];
         lines.extend(excerpt.lines.iter().map(|line| format!("  {line}")));
+        let distance = distance(&old.bytes, &new.bytes).filter(|it| *it < SUGGESTED_TOLERANCE_MAX);
+        if let Some(distance) = distance {
+            let exponent = distance.max(f64::EPSILON).log10().floor() + 1.0;
+            lines.push(format!("only numbers differ; --tolerance 1e{exponent} accepts that"));
+        }
         return lines;
     }
     let [old, new] = [old, new].map(|file| match file.map(|file| file.change) {

@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use compute_base::program;
 use compute_base::text::printable;
+use compute_batch::files;
 use compute_batch::inputs::InputFile;
 use compute_rerun::{
     Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
@@ -15,7 +16,7 @@ use compute_sandbox::EngineKind;
 use compute_sandbox::examine::SectionBytes;
 use compute_slices::job::RunSettings;
 
-use crate::result::{GuestResult, NoResult, SideResult};
+use crate::result::{GuestResult, SideResult};
 
 /// Without a seed, random bytes derive from the job, and so differ between guests.
 pub const DEFAULT_SEED: u64 = 0;
@@ -42,9 +43,25 @@ pub struct ComparedInput {
     pub slice: SliceSource,
 }
 
+impl ComparedInput {
+    /// Returns an input that is in memory, under the name of `file`.
+    pub fn of_bytes(file: InputFile, bytes: &[u8]) -> Self {
+        Self { result_name: file.below.clone(), file, slice: SliceSource::Bytes(bytes.into()) }
+    }
+
+    pub fn read(&self, bytes_max: u64) -> std::io::Result<Vec<u8>> {
+        match &self.slice {
+            SliceSource::File(path) => files::read_up_to(path, bytes_max),
+            SliceSource::Bytes(bytes) => Ok(bytes.to_vec()),
+        }
+    }
+}
+
 pub struct ComparedGuest {
     pub guest: NamedGuest,
     pub settings: RunSettings,
+    /// Whether the module is only the interpreter of the author's code.
+    pub is_script: bool,
     /// Whether it sees each input under the name of its file.
     pub sees_file_names: bool,
     pub timeout_ms: Option<u64>,
@@ -61,12 +78,7 @@ impl ComparedGuest {
     }
 
     /// `slice` has the content of `file`, or stands in for it.
-    pub(crate) fn job(
-        &self,
-        file: &InputFile,
-        slice: SliceSource,
-        hidden: HiddenInputs,
-    ) -> EngineJob {
+    pub fn job(&self, file: &InputFile, slice: SliceSource, hidden: HiddenInputs) -> EngineJob {
         let mut settings = self.settings.clone();
         let world = Arc::make_mut(&mut settings.world);
         world.seed = Some(hidden.seed);
@@ -125,16 +137,10 @@ pub fn run_jobs(verifier: &Verifier, jobs: &[EngineJob]) -> SeriesResults {
     let mut durations_us = Vec::new();
     let mut results = Vec::new();
     for (job, (answer, _)) in jobs.iter().zip(answers) {
-        results.push(match answer {
-            EngineResult::Found(run) => {
-                durations_us.push(run.duration_us);
-                GuestResult::of(*run, &job.inputs.settings)
-            }
-            EngineResult::Failed { message, .. } => Err(NoResult::Failed(message)),
-            EngineResult::Beyond(_) | EngineResult::OtherSlice(_) => {
-                Err(NoResult::Failed("the engine sent a result of another job".to_owned()))
-            }
-        });
+        if let EngineResult::Found(run) = &answer {
+            durations_us.push(run.duration_us);
+        }
+        results.push(GuestResult::of_answer(answer, &job.inputs.settings));
     }
     durations_us.sort_unstable();
     let median_us = durations_us.get(durations_us.len().saturating_sub(1) / 2);

@@ -104,7 +104,8 @@ impl Comparison<'_> {
             }
             variations.sampled.push((hidden_input, inputs.len()));
         }
-        variations.records = self.run_trials("runs with another seed or time", &trials);
+        self.begin_phase("runs with another seed or time", trials.len());
+        variations.records = self.run_trials(&trials);
         for TrialRecord { trial, sides, .. } in &variations.records {
             let has_same_seed = trial.hidden.seed == self.hidden().seed;
             let on = if has_same_seed { HiddenInput::Time } else { HiddenInput::Seed };
@@ -118,6 +119,14 @@ impl Comparison<'_> {
             }
         }
         variations
+    }
+
+    /// Returns the end of a sentence about a trial: ` with --seed 1`, or nothing.
+    pub(crate) fn variation_of(&self, trial: Trial) -> String {
+        let is_varied =
+            |input: &&HiddenInput| input.option(trial.hidden) != input.option(self.hidden());
+        let varied = HiddenInput::ALL.iter().filter(is_varied);
+        varied.map(|input| format!(" with {}", input.option(trial.hidden))).collect()
     }
 
     /// Returns whether the guests must agree with these values: the user has chosen no others.
@@ -134,12 +143,12 @@ impl Comparison<'_> {
         let mut inputs = BTreeSet::new();
         for (side, _) in self.guest_sides() {
             let mut runs = Vec::new();
-            for record in records {
+            for record in records.iter().filter(|it| self.stopped_side(it).is_none()) {
                 if let Some(run) = record.sides[side]
                     && run.world.has_world
                 {
                     let amount = of.amount_read(run.world);
-                    runs.push((amount, run.is_done, run.gas, record.trial.input));
+                    runs.push((amount, run.class.is_success(), run.gas, record.trial.input));
                 }
             }
             if of == HiddenInput::Time {

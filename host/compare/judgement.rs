@@ -3,9 +3,10 @@
 
 use compute_sandbox::Outcome;
 
-use crate::result::{Aspect, GuestResult, SideResult};
+use crate::result::{GuestResult, RunClass, SideResult};
+use crate::rules::{Aspect, ComparisonRules};
 
-/// The kind of a difference between two sides. Shrinking preserves it.
+/// The kind of a difference between two sides.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Mismatch {
     pub sides: [usize; 2],
@@ -14,8 +15,12 @@ pub struct Mismatch {
 }
 
 impl Mismatch {
-    pub fn of(sides: [usize; 2], results: [&GuestResult; 2], compared: &[Aspect]) -> Option<Self> {
-        let aspects = results[0].differences(results[1], compared);
+    pub fn of(
+        sides: [usize; 2],
+        results: [&GuestResult; 2],
+        rules: &ComparisonRules,
+    ) -> Option<Self> {
+        let aspects = results[0].differences(results[1], rules);
         let outcomes = results.map(|result| result.outcome);
         (!aspects.is_empty()).then_some(Self { sides, outcomes, aspects })
     }
@@ -28,6 +33,8 @@ impl Mismatch {
 
 #[derive(Default)]
 pub struct Judgement {
+    /// Whether the rules exclude the input.
+    pub is_ignored: bool,
     pub mismatches: Vec<Mismatch>,
     /// The sides that decide nothing, each with the reason.
     pub undecided: Vec<(usize, String)>,
@@ -36,7 +43,11 @@ pub struct Judgement {
 impl Judgement {
     /// Compares each side with the first one that has a result, and with those that agree with it.
     /// That is not redundant, because an expected result may know nothing of files.
-    pub fn of(results: &[SideResult], compared: &[Aspect]) -> Self {
+    pub fn of(results: &[SideResult], rules: &ComparisonRules) -> Self {
+        let first = results.first().map(|first| RunClass::of(first, rules));
+        if rules.ignores_rejected && first == Some(RunClass::Rejected) {
+            return Self { is_ignored: true, ..Self::default() };
+        }
         let mut judgement = Self::default();
         let mut agreeing: Vec<(usize, &GuestResult)> = Vec::new();
         let input = results.iter().flatten().filter_map(|result| result.input).next_back();
@@ -49,7 +60,7 @@ impl Judgement {
                 }
                 Ok(result) => {
                     let mismatch = agreeing.iter().find_map(|(earlier, theirs)| {
-                        Mismatch::of([*earlier, side], [theirs, result], compared)
+                        Mismatch::of([*earlier, side], [theirs, result], rules)
                     });
                     match mismatch {
                         Some(mismatch) => judgement.mismatches.push(mismatch),

@@ -10,6 +10,8 @@
 //! [`Matrix`] judges one input by the same rules, on all engines. The modules are in reading order,
 //! and each uses only those above it.
 
+mod numbers;
+mod rules;
 mod result;
 mod judgement;
 mod guest;
@@ -20,6 +22,8 @@ mod hidden;
 mod engines;
 mod excerpt;
 mod shrink;
+mod symptom;
+mod screening;
 mod explanation;
 mod report;
 mod matrix;
@@ -29,6 +33,10 @@ pub use self::comparison::Comparison;
 pub use self::doctor::{Diagnosis, doctor};
 pub use self::expected::ExpectedResults;
 pub use self::guest::{ComparedGuest, ComparedInput};
+pub use self::judgement::Judgement;
 pub use self::matrix::{Cell, Matrix, RunCount};
-pub use self::report::{ComparisonReport, JUNIT_START, ReportOptions};
-pub use self::result::Aspect;
+pub use self::report::{ComparisonReport, JUNIT_START, ReportOptions, SearchTotals};
+pub use self::result::{GuestResult, NoResult, RunClass};
+pub use self::rules::{Aspect, ComparisonRules};
+pub use self::schedule::in_chunks;
+pub use self::shrink::{BatchTest, ShrinkBudget, shrink};

@@ -9,7 +9,8 @@ use compute_slices::job::RunSettings;
 
 use crate::guest::DEFAULT_SEED;
 use crate::judgement::Judgement;
-use crate::result::{Aspect, GuestResult};
+use crate::result::GuestResult;
+use crate::rules::ComparisonRules;
 
 /// Number of runs of each guest on each engine.
 #[derive(Clone, Copy)]
@@ -122,7 +123,7 @@ impl Matrix {
         }
         let results: Vec<_> =
             runs.iter().map(|run| GuestResult::of((*run).clone(), settings)).collect();
-        let judgement = Judgement::of(&results, &Aspect::ALL);
+        let judgement = Judgement::of(&results, &ComparisonRules::default());
         let proven = |side: usize| (runs[side].proof, runs[side].outcome());
         for mismatch in &judgement.mismatches {
             let [one, other] = mismatch.sides;

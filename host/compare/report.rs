@@ -2,10 +2,13 @@
 
 mod gas;
 mod coverage;
+mod inputs;
+mod conclusion;
 mod differences;
 mod text;
 mod junit;
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use compute_interface::figures::counted;
@@ -16,6 +19,7 @@ use serde::{Serialize, Serializer};
 
 use self::coverage::Coverage;
 use self::gas::GasTotals;
+use self::inputs::{InputCounts, InputVerdict};
 pub use self::junit::JUNIT_START;
 use crate::comparison::{Comparison, TrialRecord};
 use crate::explanation::Explanation;
@@ -37,46 +41,58 @@ pub struct ReportOptions {
     pub gas_increase_percent_max: Option<f64>,
     /// Whether a result that depends on a hidden input is a disagreement.
     pub is_strict: bool,
+    /// Whether anything that was left uncompared prevents an agreement.
+    pub requires_all: bool,
+    /// The inputs that the user may have meant as guests.
+    pub programs: Vec<PathBuf>,
+    pub search: Option<SearchTotals>,
+}
+
+/// A search that has preceded the comparison.
+#[derive(Clone, Copy)]
+pub struct SearchTotals {
+    /// The number of its inputs on which all guests were compared.
+    pub compared: u64,
+    pub answered: u64,
+    pub unread: u64,
+    pub stopped: u64,
+    /// Its findings are the last inputs of the comparison.
+    pub findings: usize,
+}
+
+impl ReportOptions {
+    /// Returns the records of the user's inputs, and those of the findings.
+    fn split<'a>(&self, records: &'a [TrialRecord]) -> (&'a [TrialRecord], &'a [TrialRecord]) {
+        records.split_at(records.len() - self.search.map_or(0, |search| search.findings))
+    }
 }
 
 #[derive(Serialize)]
 pub struct ComparisonReport {
     #[serde(flatten, serialize_with = "as_fields")]
     pub verdict: Verdict,
+    /// The limits of an agreement.
+    remarks: Vec<String>,
     counts: InputCounts,
     gas: GasTotals,
     #[serde(flatten)]
     coverage: Coverage,
-    dependences: Vec<NamedDependence>,
+    pub dependences: Vec<NamedDependence>,
     pub warnings: Vec<String>,
     pub differences: Vec<Explanation>,
     pub inputs: Vec<InputVerdict>,
+    /// Further parts of the summary, each with its label.
+    #[serde(skip)]
+    pub more_rows: Vec<(&'static str, Vec<String>)>,
 }
 
 #[derive(Serialize)]
-pub struct InputVerdict {
-    input: String,
-    #[serde(flatten, serialize_with = "as_fields")]
-    pub verdict: Verdict,
-    /// Whether all sides agree, and have failed.
-    is_rejected: bool,
-}
-
-#[derive(Default, Serialize)]
-struct InputCounts {
-    inputs: u64,
-    /// Includes the rejected ones.
-    agree: u64,
-    rejected: u64,
-    disagree: u64,
-    undecided: u64,
-}
-
-#[derive(Serialize)]
-struct NamedDependence {
+pub struct NamedDependence {
     guest: String,
     on: HiddenInput,
     input: String,
+    #[serde(skip)]
+    pub warning: String,
 }
 
 fn as_fields<S: Serializer>(verdict: &Verdict, to: S) -> Result<S::Ok, S::Error> {
@@ -96,78 +112,51 @@ impl Comparison<'_> {
         let (samples, faults) = self.cross_check(&records, options.engines.as_deref(), sample);
         let mut report = ComparisonReport {
             verdict: Verdict::Agree,
+            remarks: Vec::new(),
             counts: InputCounts::default(),
-            gas: GasTotals::of(&names, &records),
+            gas: GasTotals::of(&names, options.split(&records).0),
             coverage: Coverage::of(self, &records, &variations, &samples),
             dependences: Vec::new(),
             warnings: Vec::from_iter(self.edit_warning(&records)),
             differences: Vec::new(),
             inputs: Vec::new(),
+            more_rows: Vec::new(),
         };
         for dependence in &variations.dependences {
             self.add_dependence(dependence, &mut report);
         }
         for varied in variations.records {
             let record = &mut records[varied.trial.input];
-            let differs = !varied.judgement.mismatches.is_empty();
-            if differs && record.judgement.agrees() && self.allows(varied.trial.hidden) {
+            if self.outweighs(&varied, record, options) {
                 *record = varied;
             }
         }
-        report.inputs = records.iter().map(|record| self.verdict_on(record, &names)).collect();
+        report.inputs = records.iter().map(|it| self.verdict_on(it, &names, options)).collect();
         for fault in &faults {
             let explanation = self.explain_fault(fault, &names[fault.side]);
             report.inputs[fault.input].verdict = Verdict::Disagree(explanation.why.clone());
+            report.inputs[fault.input].is_equal = false;
             report.differences.push(explanation);
         }
         report.differences.truncate(options.explained);
         self.add_explanations(&records, options, &mut report);
-        report.count_inputs();
-
-        let succeeds =
-            |side: usize| records.iter().filter_map(|it| it.sides[side]).any(|it| it.is_done);
-        let is_idle = !self.guest_sides().any(|(side, _)| succeeds(side));
-        report.verdict = report.conclusion(options);
-        if report.verdict == Verdict::Agree && is_idle {
-            let why = "no guest has succeeded on any input; check their arguments and the inputs";
-            report.verdict = Verdict::Unverifiable(why.to_owned());
-            let sides: Vec<_> = (0..names.len()).collect();
-            let why = "each guest fails".to_owned();
-            report
-                .differences
-                .extend(records.first().map(|it| self.explain(it.trial, &sides, why)));
-        }
-        if report.verdict == Verdict::Agree
-            && options.engines.is_some()
-            && let Some(failed) = samples.iter().find(|sample| sample.failure.is_some())
-        {
-            let why = format!("{} has no result on {}", names[failed.side], failed.engine);
-            report.verdict = Verdict::Unverifiable(why);
-        }
+        self.conclude(&mut report, &records, &samples, options);
         report
     }
 
-    fn verdict_on(&self, record: &TrialRecord, names: &[String]) -> InputVerdict {
-        let judgement = &record.judgement;
-        let verdict = if !judgement.mismatches.is_empty() {
-            let sentences = judgement.mismatches.iter().map(|it| self.sentence(record, it, names));
-            Verdict::Disagree(sentences.collect::<Vec<_>>().join("; "))
-        } else if let Some((side, why)) = judgement.undecided.last() {
-            let alike = judgement.undecided.iter().filter(|(_, other)| other == why);
-            let alike: Vec<_> = alike.map(|(side, _)| &*names[*side]).collect();
-            let why = format!("{}: {why}", alike.join(", "));
-            match self.guest_of(*side) {
-                Some(_) => Verdict::Unverifiable(why),
-                None => Verdict::NotComparable(why),
-            }
-        } else {
-            Verdict::Agree
-        };
-        InputVerdict {
-            input: self.inputs[record.trial.input].file.source.display().to_string(),
-            is_rejected: judgement.agrees() && record.sides.iter().flatten().all(|it| !it.is_done),
-            verdict,
+    /// Returns whether a trial with another seed or time decides about its input instead.
+    fn outweighs(
+        &self,
+        varied: &TrialRecord,
+        first: &TrialRecord,
+        options: &ReportOptions,
+    ) -> bool {
+        let must_agree = self.allows(varied.trial.hidden);
+        if must_agree && !varied.judgement.mismatches.is_empty() {
+            return first.judgement.mismatches.is_empty();
         }
+        let is_stopped = self.stopped_side(varied).is_some();
+        is_stopped && (must_agree || options.is_strict) && first.judgement.agrees()
     }
 
     fn edit_warning(&self, records: &[TrialRecord]) -> Option<String> {
@@ -193,50 +182,7 @@ impl Comparison<'_> {
         if on == HiddenInput::Seed {
             warning += "; without --seed, `run` gives each build other random bytes";
         }
-        report.warnings.push(warning);
-        report.dependences.push(NamedDependence { guest, on, input });
-    }
-}
-
-impl ComparisonReport {
-    fn count_inputs(&mut self) {
-        for input in &self.inputs {
-            self.counts.inputs += 1;
-            match input.verdict {
-                Verdict::Agree => {
-                    self.counts.agree += 1;
-                    self.counts.rejected += u64::from(input.is_rejected);
-                }
-                Verdict::Disagree(_) => self.counts.disagree += 1,
-                Verdict::NotComparable(_) | Verdict::Unverifiable(_) => self.counts.undecided += 1,
-            }
-        }
-    }
-
-    /// A disagreement outweighs any number of inputs that decide nothing.
-    fn conclusion(&self, options: &ReportOptions) -> Verdict {
-        let InputCounts { inputs, disagree, undecided, .. } = self.counts;
-        let inputs = counted(inputs, "input");
-        if disagree > 0 {
-            return Verdict::Disagree(format!("the results differ for {disagree} of {inputs}"));
-        }
-        if options.is_strict
-            && let Some(NamedDependence { guest, on, .. }) = self.dependences.first()
-        {
-            return Verdict::Disagree(format!(
-                "the result of {guest} depends on the {}",
-                on.name()
-            ));
-        }
-        let of_gas =
-            options.gas_increase_percent_max.map_or(Verdict::Agree, |it| self.gas.check(it));
-        if undecided == 0 || matches!(of_gas, Verdict::Disagree(_)) {
-            return of_gas;
-        }
-        let why = format!("nothing is decided for {undecided} of {inputs}");
-        if self.inputs.iter().any(|input| matches!(input.verdict, Verdict::Unverifiable(_))) {
-            return Verdict::Unverifiable(why);
-        }
-        Verdict::NotComparable(why)
+        report.warnings.push(warning.clone());
+        report.dependences.push(NamedDependence { guest, on, input, warning });
     }
 }

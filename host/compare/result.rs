@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use clap::ValueEnum;
-use compute_rerun::{ChangedFile, EngineRun, FileChange};
+use compute_rerun::{ChangedFile, EngineResult, EngineRun, FileChange};
 use compute_sandbox::digest::Digest;
 use compute_sandbox::{Outcome, OutputSource, SCRIPT_ASSET, remark_on};
 use compute_slices::job::RunSettings;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
+
+use crate::rules::{Aspect, ComparisonRules};
 
 /// The file of a tree in which a runtime saves standard output.
 pub const PRINTED: &str = "/out/stdout.txt";
@@ -15,31 +16,32 @@ pub const PRINTED: &str = "/out/stdout.txt";
 /// The directory of files that are no result.
 const SCRATCH: &str = "/tmp/";
 
-/// A property of a result.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, ValueEnum)]
-#[serde(rename_all = "kebab-case")]
-pub enum Aspect {
-    Outcome,
-    ExitCode,
-    Output,
-    Files,
-    Hash,
+/// The way in which a run has ended. An input has the greatest class among its runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RunClass {
+    Rejected,
+    /// The guest has succeeded without reading its input.
+    Unread,
+    Answered,
+    Trapped,
+    /// A limit or a failure of the host has left no result.
+    Stopped,
 }
 
-impl Aspect {
-    pub const ALL: [Self; 5] =
-        [Self::Outcome, Self::ExitCode, Self::Output, Self::Files, Self::Hash];
+impl RunClass {
+    pub fn of(result: &SideResult, rules: &ComparisonRules) -> Self {
+        let Ok(result) = result else { return Self::Stopped };
+        match result.outcome {
+            outcome if rules.is_answer(outcome) && result.has_read_input => Self::Answered,
+            outcome if rules.is_answer(outcome) => Self::Unread,
+            Outcome::Failed(_) | Outcome::NoOutputFile | Outcome::BadRootTree => Self::Rejected,
+            _ => Self::Trapped,
+        }
+    }
 
-    /// Returns the aspects as a part of a sentence: `outcome, output`.
-    pub fn list(aspects: &[Self]) -> String {
-        let noun = |aspect: &Self| match aspect {
-            Self::Outcome => "outcome",
-            Self::ExitCode => "exit code",
-            Self::Output => "output",
-            Self::Files => "written files",
-            Self::Hash => "committed hash",
-        };
-        aspects.iter().map(noun).collect::<Vec<_>>().join(", ")
+    pub const fn is_success(self) -> bool {
+        matches!(self, Self::Answered | Self::Unread)
     }
 }
 
@@ -96,6 +98,7 @@ pub struct GuestResult {
     pub input: Option<Digest>,
     pub gas: Option<u64>,
     pub outcome: Outcome,
+    pub has_read_input: bool,
     /// `None` for an expected tree, which does not record standard output.
     pub output: Option<ChangedFile>,
     pub files: BTreeMap<String, ChangedFile>,
@@ -121,6 +124,16 @@ pub enum NoResult {
 pub type SideResult = Result<GuestResult, NoResult>;
 
 impl GuestResult {
+    pub fn of_answer(answer: EngineResult, settings: &RunSettings) -> SideResult {
+        match answer {
+            EngineResult::Found(run) => Self::of(*run, settings),
+            EngineResult::Failed { message, .. } => Err(NoResult::Failed(message)),
+            EngineResult::Beyond(_) | EngineResult::OtherSlice(_) => {
+                Err(NoResult::Failed("the engine sent a result of another job".to_owned()))
+            }
+        }
+    }
+
     pub fn of(run: EngineRun, settings: &RunSettings) -> SideResult {
         let Some(outcome) = run.outcome() else {
             return Err(NoResult::Failed("the engine sent an invalid outcome".to_owned()));
@@ -159,6 +172,7 @@ impl GuestResult {
             input: Some(run.input.blake3),
             gas: Some(run.gas),
             outcome,
+            has_read_input: seen.has_read_input,
             output: Some(output),
             files,
             known_files: KnownFiles::All,
@@ -174,13 +188,14 @@ impl GuestResult {
         })
     }
 
-    /// Returns the aspects among `compared` in which two results differ.
-    pub fn differences(&self, other: &Self, compared: &[Aspect]) -> Vec<Aspect> {
+    /// Returns the aspects in which two results differ.
+    pub fn differences(&self, other: &Self, rules: &ComparisonRules) -> Vec<Aspect> {
+        let compared = &rules.aspects;
         let differs = |aspect: &Aspect| match aspect {
             Aspect::Outcome => self.outcome.code().0 != other.outcome.code().0,
             Aspect::ExitCode => self.exit_code() != other.exit_code(),
-            Aspect::Output => self.output_digest() != other.output_digest(),
-            Aspect::Files => !self.differing_files(other).is_empty(),
+            Aspect::Output => !rules.are_equal(self.output.as_ref(), other.output.as_ref()),
+            Aspect::Files => !self.differing_files(other, rules).is_empty(),
             Aspect::Hash => {
                 (self.hash_counts(compared) || other.hash_counts(compared))
                     && self.hash.digest() != other.hash.digest()
@@ -200,11 +215,15 @@ impl GuestResult {
         }
     }
 
-    pub fn differing_files<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a String> {
+    pub fn differing_files<'a>(
+        &'a self,
+        other: &'a Self,
+        rules: &ComparisonRules,
+    ) -> BTreeSet<&'a String> {
         let known = self.known_files.min(other.known_files);
-        let state = |of: &Self, path| of.files.get(path).map(|file| (file.change, file.digest));
+        let differs = |path: &str| !rules.are_equal(self.files.get(path), other.files.get(path));
         let paths = self.files.keys().chain(other.files.keys());
-        paths.filter(|it| known.includes(it) && state(self, *it) != state(other, *it)).collect()
+        paths.filter(|it| known.includes(it) && differs(it)).collect()
     }
 
     /// Returns a digest of the compared aspects, by which runs of one guest are compared.

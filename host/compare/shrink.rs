@@ -37,6 +37,7 @@ pub struct ShrunkBytes {
 }
 
 /// The result of testing candidates.
+#[derive(Default)]
 pub struct BatchTest {
     /// The index of the first candidate that still shows the fault.
     pub first_failing: Option<usize>,
@@ -44,19 +45,36 @@ pub struct BatchTest {
     pub candidate_time: Duration,
 }
 
+/// Only a budget of runs gives the same result on each machine.
+#[derive(Clone, Copy)]
+pub struct ShrinkBudget {
+    time: Duration,
+    runs: usize,
+}
+
+impl ShrinkBudget {
+    pub const fn of_time(time: Duration) -> Self {
+        Self { time, runs: usize::MAX }
+    }
+
+    pub const fn of_runs(runs: usize) -> Self {
+        Self { time: Duration::MAX, runs }
+    }
+}
+
 struct Shrinker<F> {
     best: Vec<u8>,
     /// At most one entry for each run within the budget.
     rejected: HashSet<Digest>,
     began: Instant,
-    budget: Duration,
+    budget: ShrinkBudget,
     batch: usize,
     test: F,
 }
 
 pub fn shrink(
     input: Vec<u8>,
-    budget: Duration,
+    budget: ShrinkBudget,
     test: impl FnMut(&[Vec<u8>]) -> BatchTest,
 ) -> ShrunkBytes {
     let finest = if str::from_utf8(&input).is_ok() { CutUnit::Character } else { CutUnit::Byte };
@@ -73,14 +91,14 @@ pub fn shrink(
             }
         }
         if shrinker.best.len() == length {
-            return ShrunkBytes { is_minimal: shrinker.has_time(), bytes: shrinker.best };
+            return ShrunkBytes { is_minimal: shrinker.has_budget(), bytes: shrinker.best };
         }
     }
 }
 
 impl<F: FnMut(&[Vec<u8>]) -> BatchTest> Shrinker<F> {
-    fn has_time(&self) -> bool {
-        self.began.elapsed() < self.budget
+    fn has_budget(&self) -> bool {
+        self.began.elapsed() < self.budget.time && self.budget.runs > 0
     }
 
     /// The candidates after the first that fails are run in vain. So the next batch is only as long
@@ -98,21 +116,25 @@ impl<F: FnMut(&[Vec<u8>]) -> BatchTest> Shrinker<F> {
     /// Tries to remove each range of about `cut_bytes`, from the first to the last.
     fn sweep(&mut self, unit: CutUnit, cut_bytes: usize) {
         let mut start = 0;
-        while start < self.best.len() && self.has_time() {
-            let batch = (BATCH_BYTES_MAX / self.best.len()).clamp(1, self.batch);
+        while start < self.best.len() && self.has_budget() {
+            let batch =
+                (BATCH_BYTES_MAX / self.best.len()).clamp(1, self.batch.min(self.budget.runs));
             let mut starts = Vec::new();
             let mut candidates = Vec::new();
             while start < self.best.len() && candidates.len() < batch {
                 let end = unit.boundary(&self.best, start + cut_bytes);
                 let candidate = [&self.best[..start], &self.best[end..]].concat();
+                let is_new = !self.rejected.contains(&Digest::of(&candidate))
+                    && !candidates.contains(&candidate);
                 // Guests often differ on no input at all, for another reason.
-                if !candidate.is_empty() && !self.rejected.contains(&Digest::of(&candidate)) {
+                if is_new && !candidate.is_empty() {
                     starts.push(start);
                     candidates.push(candidate);
                 }
                 start = end;
             }
             let found = self.first_failing(&candidates);
+            self.budget.runs -= found.map_or(candidates.len(), |index| index + 1);
             let rejected = &candidates[..found.unwrap_or(candidates.len())];
             self.rejected.extend(rejected.iter().map(|candidate| Digest::of(candidate)));
             if let Some(index) = found {
@@ -132,7 +154,7 @@ mod tests {
         let filler: String = (0..5_000).map(|number| format!("{number}ä\n")).collect();
         let input = format!("{filler}aébc\n{filler}xyz\n{filler}");
         let mut runs = 0;
-        let shrunk = shrink(input.into_bytes(), Duration::MAX, |candidates| {
+        let shrunk = shrink(input.into_bytes(), ShrinkBudget::of_runs(300), |candidates| {
             runs += candidates.len();
             let mut texts = candidates.iter().map(|bytes| str::from_utf8(bytes).unwrap());
             let first_failing = texts.position(|text| text.contains("éb") && text.contains('y'));
@@ -144,7 +166,8 @@ mod tests {
 
     #[test]
     fn the_end_of_the_budget_is_reported() {
-        let shrunk = shrink(vec![0xff; 9], Duration::ZERO, |_| unreachable!());
+        let shrunk =
+            shrink(vec![0xff; 9], ShrinkBudget::of_time(Duration::ZERO), |_| unreachable!());
         assert_eq!((shrunk.bytes.len(), shrunk.is_minimal), (9, false));
     }
 }

@@ -57,6 +57,15 @@ pub fn backtrace_of_proof(
     Ok(lines_of(&run))
 }
 
+/// Does the same for a job without a proof.
+pub fn backtrace_of_job(
+    verifier: &Verifier,
+    guest: &NamedGuest,
+    inputs: &JobInputs,
+) -> Result<Vec<String>, String> {
+    run(verifier, job_of(guest, inputs)).map(|run| lines_of(&run))
+}
+
 /// Winch compiles fastest, and keeps the order of the operators.
 fn job_of(guest: &NamedGuest, inputs: &JobInputs) -> EngineJob {
     EngineJob { window: None, ..EngineJob::new(EngineKind::Winch, &guest.module, inputs, 1) }

@@ -20,7 +20,9 @@ use super::symbols::ModuleSymbols;
 use crate::job::Asset;
 use crate::limits::Limits;
 use crate::proof::profile;
-use crate::sandbox::examine::{ReferenceRuns, SNAPSHOT_BYTES_MAX, SnapshotMemory, snapshot_file};
+use crate::sandbox::examine::{
+    ReferenceRuns, SNAPSHOT_BYTES_MAX, SnapshotMemory, prepare_pools, snapshot_file,
+};
 use crate::sandbox::isolation::CodeFile;
 use crate::sandbox::mapped::{receive_assets, receive_file, send_file};
 use crate::sandbox::worker::{
@@ -36,6 +38,7 @@ pub const COMMAND: &str = "run-on-one-engine";
 /// Address space in addition to the guest's memory. An engine reserves about 8 GiB for that memory;
 /// an interpreter moves the memory to grow it.
 const MEMORY_BYTES: u64 = 12 << 30;
+const POOL_BYTES: u64 = 5 << 30;
 
 /// Minimum gas per second of the slowest engine. The base time covers compilation. One microsecond
 /// per unit is far slower than anything measured, so that this bound cannot make a true proof
@@ -148,7 +151,9 @@ pub fn serve_one_job() -> io::Result<()> {
     let (code, mapped) = receive_files()?;
     let series = JobSeries::read(&mut io::stdin().lock(), &mapped)?;
     let runs = open_runs(&series.jobs);
-    let snapshot = snapshot_memory(&series.jobs);
+    let may_share = may_share(&series.jobs);
+    let snapshot = may_share.then(snapshot_memory).flatten();
+    prepare_pools();
     // There is still only one thread. Threads that it starts later inherit the same denial.
     let mut denied = worker::deny_access(bounds(&series), ProcessPurpose::Verify)?;
     // The compiler and the decoder each have their threads.
@@ -161,6 +166,10 @@ pub fn serve_one_job() -> io::Result<()> {
         denied.allow_mapped(SNAPSHOT_BYTES_MAX);
     }
     let engine = engine_of(&series);
+    let pooled = engine.as_ref().ok().filter(|_| may_share).and_then(ReferenceEngine::with_pool);
+    if pooled.is_some() {
+        denied.allow_mapped(POOL_BYTES);
+    }
     // Repeated runs are compared, so they share no cache.
     let is_repeated = runs.len() > series.jobs.len();
     let control = RunControl {
@@ -170,14 +179,19 @@ pub fn serve_one_job() -> io::Result<()> {
     };
     with_guest_stack(|| {
         denied.allow_loading()?;
-        let loaded = engine.as_ref().ok().zip(code).map(|(engine, code)| load(engine, code));
+        let loaded = engine.as_ref().ok().zip(code).map(|(engine, code)| {
+            let copy = code.try_clone();
+            Ok(in_pool(load(engine, code)?, |_| load(pooled.as_ref()?, copy.ok()?).ok()))
+        });
         let confinement = denied.confine()?;
         let mut output = BufWriter::new(io::stdout().lock());
         Hello { rules: profile().digest(), confinement }.write(&mut output)?;
         let mut symbols = None;
         let compile = || {
             if series.source != CodeSource::Unmetered {
-                return engine?.compile(&series.wasm);
+                // SAFETY: an engine with the same settings has just made the code.
+                let copy = |it: &Reference| unsafe { pooled.as_ref()?.load(&it.code()?) }.ok();
+                return Ok(in_pool(engine?.compile(&series.wasm)?, copy));
             }
             let read = ModuleSymbols::new(&series.wasm).map_err(SandboxError::Meter)?;
             engine?.compile(&symbols.insert(read).metered)
@@ -190,21 +204,28 @@ pub fn serve_one_job() -> io::Result<()> {
             write_code(reference.as_ref().ok().and_then(Reference::code).as_deref(), &mut output)?;
         }
         let guest = reference.as_ref().map(|reference| ReferenceRuns::new(reference, snapshot));
-        let runner = SeriesRunner { guest, control, symbols, observer: SeriesObserver::default() };
-        runner.run_all(runs, output)
+        let runner = SeriesRunner { control, symbols, observer: SeriesObserver::default() };
+        runner.run_all(guest, runs, output)
     })?
 }
 
-/// Returns memory for a snapshot, if the jobs may share one. A run that checks a claim or an engine
-/// shares nothing. After a failure here, each run calls the start functions.
-fn snapshot_memory(jobs: &[EngineJob]) -> Option<SnapshotMemory> {
+/// Returns whether the jobs may share a snapshot or a pool. A run that checks a claim or an engine
+/// shares nothing.
+fn may_share(jobs: &[EngineJob]) -> bool {
     let only_observes = |job: &EngineJob| {
         job.observes.is_some() && job.window.is_none() && job.claimed.is_none() && job.runs == 1
     };
-    if jobs.len() < 2 || jobs[0].engine.tier().is_none() || !jobs.iter().all(only_observes) {
-        return None;
-    }
+    jobs.len() > 1 && jobs[0].engine.tier().is_some() && jobs.iter().all(only_observes)
+}
+
+/// After a failure here, each run calls the start functions.
+fn snapshot_memory() -> Option<SnapshotMemory> {
     SnapshotMemory::new(snapshot_file().ok()?.into(), None).ok()
+}
+
+/// Returns the `copy` of a program in a pool, unless a snapshot may save more time.
+fn in_pool(plain: Reference, copy: impl FnOnce(&Reference) -> Option<Reference>) -> Reference {
+    if plain.allows_snapshots() { plain } else { copy(&plain).unwrap_or(plain) }
 }
 
 /// Receives the code and the mapped assets that precede the job. Only a socket can pass files.

@@ -2,18 +2,19 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
-use std::sync::atomic::AtomicU64;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::messages::{EngineJob, EngineResult, EngineRun, SliceSource};
-use super::observation::SeriesObserver;
+use super::observation::{SeriesObserver, WatchedInput};
 use super::symbols::ModuleSymbols;
 use crate::digest::{Digest, HashThreads};
 use crate::job::{OpenSlice, Slice, SliceError};
 use crate::proof::Blob;
-use crate::sandbox::examine::{ReferenceRuns, demangle};
+use crate::sandbox::examine::{GuestEnd, ReferenceRuns, demangle};
 use crate::sandbox::{
-    ArchiveContent, ArchiveError, Input as _, Invocation, OutputSource, RunControl, WorldStart,
+    ArchiveContent, ArchiveError, Input, Invocation, OutputSource, RunControl, WorldStart,
     read_archive,
 };
 
@@ -42,20 +43,30 @@ pub fn open_runs(jobs: &[EngineJob]) -> Vec<OpenRun<'_>> {
 }
 
 /// The state that the runs of a series share.
+#[derive(Default)]
 pub struct SeriesRunner<'a> {
-    /// The guest's code, or the reason why there is none.
-    pub guest: Result<ReferenceRuns<'a>, &'a EngineResult>,
-    pub control: RunControl,
+    pub(super) control: RunControl,
     /// Present if the results have backtraces.
-    pub symbols: Option<ModuleSymbols<'a>>,
-    pub observer: SeriesObserver,
+    pub(super) symbols: Option<ModuleSymbols<'a>>,
+    pub(super) observer: SeriesObserver,
 }
 
 impl SeriesRunner<'_> {
-    /// Writes the result of each run. A run that fails does not affect the others.
-    pub fn run_all(mut self, runs: Vec<OpenRun<'_>>, mut to: impl Write) -> io::Result<()> {
-        for run in runs {
-            match self.run(run) {
+    /// Writes the result of each run. A run that fails does not affect the others. `guest` is the
+    /// code, or the reason why there is none.
+    pub(super) fn run_all(
+        mut self,
+        mut guest: Result<ReferenceRuns<'_>, &EngineResult>,
+        runs: Vec<OpenRun<'_>>,
+        mut to: impl Write,
+    ) -> io::Result<()> {
+        for OpenRun { job, slice } in runs {
+            let execute = |invocation| {
+                let guest = guest.as_mut().map_err(|failure| failure.clone())?;
+                guest.run(invocation).map_err(|error| EngineResult::of_error(&error))
+            };
+            let slice = slice.map_err(|error| EngineResult::engine_failed(error.to_string()));
+            match slice.and_then(|slice| self.run(job, Box::new(slice), execute)) {
                 Ok((found, memory)) => {
                     EngineResult::Found(Box::new(found)).write(memory.as_deref(), &mut to)?
                 }
@@ -65,17 +76,21 @@ impl SeriesRunner<'_> {
         Ok(())
     }
 
-    fn run(&mut self, run: OpenRun<'_>) -> Result<(EngineRun, Option<Vec<u8>>), EngineResult> {
-        let OpenRun { job, slice } = run;
-        let slice = slice.map_err(|error| EngineResult::engine_failed(error.to_string()))?;
+    /// Runs a job on `slice`. The second value is the memory, if it was traced.
+    pub fn run(
+        &mut self,
+        job: &EngineJob,
+        slice: Box<dyn Input>,
+        execute: impl FnOnce(Invocation) -> Result<GuestEnd, EngineResult>,
+    ) -> Result<(EngineRun, Option<Vec<u8>>), EngineResult> {
         let input = Blob { blake3: slice.digest(), bytes: slice.len() };
         if job.claimed.is_some_and(|(claimed, _)| claimed != input) {
             return Err(EngineResult::OtherSlice(input));
         }
-        let guest = self.guest.as_mut().map_err(|failure| failure.clone())?;
+        let is_read = Arc::new(AtomicBool::new(slice.is_empty()));
+        let slice = WatchedInput { input: slice, is_read: is_read.clone() };
         let clock = Instant::now();
-        let end = guest.run(invocation(job, slice, &self.control));
-        let end = end.map_err(|error| EngineResult::of_error(&error))?;
+        let end = execute(invocation(job, slice, &self.control))?;
         let duration_us = u64::try_from(clock.elapsed().as_micros()).unwrap_or(u64::MAX);
 
         let settings = &job.inputs.settings;
@@ -90,6 +105,7 @@ impl SeriesRunner<'_> {
             EngineRun::new(input, end.into_execution(), duration_us, job.tells_trace);
         run.files = files.unwrap_or_default();
         run.observation = observation.unwrap_or_default();
+        run.observation.has_read_input = is_read.load(Ordering::Relaxed);
         run.backtrace = backtrace.unwrap_or_default();
         for (symbol, gas) in job.symbols.iter().zip(&run.counters) {
             run.names.push(if *gas > 0 { symbol.as_deref().map(demangle) } else { None });
@@ -98,7 +114,7 @@ impl SeriesRunner<'_> {
     }
 }
 
-fn invocation(job: &EngineJob, slice: OpenSlice, control: &RunControl) -> Invocation {
+fn invocation(job: &EngineJob, slice: WatchedInput, control: &RunControl) -> Invocation {
     let settings = &job.inputs.settings;
     let timeout = job.inputs.timeout_ms.map(Duration::from_millis);
     Invocation {

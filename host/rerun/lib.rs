@@ -32,17 +32,22 @@ mod aliases;
 
 pub use self::aliases::check_answer;
 pub use self::answer::AnswerCheck;
-pub use self::backtrace::{backtrace_of_proof, has_backtrace, is_backtrace_quick};
+pub use self::backtrace::{
+    backtrace_of_job, backtrace_of_proof, has_backtrace, is_backtrace_quick,
+};
 pub use self::caches::{CodeCaches, CodeOpener};
 pub use self::child::{COMMAND as VERIFY_COMMAND, serve_one_job};
 pub use self::diff::{DiffSide, Difference, TraceError, TraceFile, diff, trace};
 pub use self::finding::{Finding, Scrutiny, judge};
 pub use self::guest::{GuestError, GuestReader, NamedGuest};
+pub use self::jobs::SeriesRunner;
 pub use self::messages::{EngineJob, EngineResult, EngineRun, JobInputs, SliceSource};
 pub use self::module::GuestModule;
 pub use self::observation::{ChangedFile, Detail, RunObservation};
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub use self::recheck::{recheck, rerun};
 pub use self::result::verify_result;
+pub use self::series::JobSeries;
+pub use self::symbols::source_files;
 pub use self::verifier::Verifier;
 pub use compute_sandbox::examine::FileChange;

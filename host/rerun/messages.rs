@@ -218,7 +218,8 @@ impl EngineResult {
         Self::Failed { code: "engine_failed".to_owned(), message }
     }
 
-    pub(super) fn of_error(error: &SandboxError) -> Self {
+    #[doc(hidden)]
+    pub fn of_error(error: &SandboxError) -> Self {
         match error {
             SandboxError::BeyondClaim(beyond) => Self::Beyond(*beyond),
             error => Self::Failed { code: error.code().to_owned(), message: error.to_string() },

@@ -1,13 +1,15 @@
 //! All that a guest has produced, and the hidden inputs that it has read.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
 use crate::sandbox::examine::{FileChange, Files, GuestEnd, LastState, TooManyChanges};
-use crate::sandbox::{Outcome, ROOT_TREE, WorldVersion};
+use crate::sandbox::{Input, InputError, Outcome, ROOT_TREE, WorldVersion};
 
 /// How much of a run is observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,6 +31,8 @@ pub struct RunObservation {
     /// The files that differ from those at the start, by absolute path. An output tree is among
     /// them as a whole, and an output file is not.
     pub files: BTreeMap<String, ChangedFile>,
+    /// Whether the guest has read a byte or the hash of its input, or that is empty.
+    pub has_read_input: bool,
     /// Whether the guest called WASI.
     pub has_world: bool,
     pub random_bytes: u64,
@@ -53,6 +57,28 @@ impl RunObservation {
     pub(super) fn contents(&mut self) -> impl Iterator<Item = &mut Vec<u8>> {
         let files = self.files.values_mut().map(|file| &mut file.bytes);
         [&mut self.output, &mut self.log].into_iter().chain(files)
+    }
+}
+
+/// An input that records whether a guest has used its content.
+pub struct WatchedInput {
+    pub input: Box<dyn Input>,
+    pub is_read: Arc<AtomicBool>,
+}
+
+impl Input for WatchedInput {
+    fn len(&self) -> u64 {
+        self.input.len()
+    }
+
+    fn digest(&self) -> Digest {
+        self.is_read.store(true, Ordering::Relaxed);
+        self.input.digest()
+    }
+
+    fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), InputError> {
+        self.is_read.fetch_or(!buffer.is_empty(), Ordering::Relaxed);
+        self.input.read(offset, buffer)
     }
 }
 

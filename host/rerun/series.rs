@@ -154,7 +154,13 @@ impl EngineJob {
     }
 }
 
-impl JobSeries<'_> {
+impl<'a> JobSeries<'a> {
+    /// Returns a series for a child that gets its code in another way.
+    pub fn without_code(jobs: &'a [EngineJob]) -> Self {
+        let source = CodeSource::File(CodePurpose::Runs);
+        Self { jobs: jobs.into(), source, wasm: [].into(), threads: 1 }
+    }
+
     pub const fn returns_code(&self) -> bool {
         matches!(self.source, CodeSource::Module { returns_code: true })
     }

@@ -197,6 +197,17 @@ impl<'a> CodeLayout<'a> {
     }
 }
 
+/// Returns the source file of each function with a body, if DWARF has it.
+pub fn source_files(wasm: &[u8]) -> Vec<Option<String>> {
+    let layout = CodeLayout::of(wasm);
+    let info = layout.debug_info();
+    let file = |end: &usize| {
+        let last = end.checked_sub(layout.code_start + 1)?;
+        Some(info.as_ref()?.find_location(last as u64).ok()??.file?.to_owned())
+    };
+    layout.body_ends.iter().map(file).collect()
+}
+
 /// Appends the lines of one frame.
 fn describe(
     depth: usize,

@@ -82,12 +82,32 @@ pub struct Engine(wasmtime::Engine);
 impl Engine {
     /// Creates an engine for code of `tier`, with a pool for `concurrent_runs` instances at once.
     pub fn new(tier: CodeTier, concurrent_runs: u32) -> Result<Self, SandboxError> {
+        Self::pooled(settings_to_run(tier), concurrent_runs, 1)
+    }
+
+    /// Creates an engine for one run at a time of the code of [`CompileEngine::for_probes`].
+    pub fn for_probes() -> Result<Self, SandboxError> {
+        let mut config = settings_to_run(CodeTier::Optimised);
+        config.wasm_multi_memory(true);
+        Self::pooled(config, 1, 2)
+    }
+
+    /// Creates an engine for the same code, with a pool for one instance.
+    pub fn with_pool(&self) -> Result<Self, SandboxError> {
+        Self::pooled(self.0.config().clone(), 1, 1)
+    }
+
+    fn pooled(
+        mut config: Config,
+        concurrent_runs: u32,
+        memories: u32,
+    ) -> Result<Self, SandboxError> {
         let tables = GateLimits::DEFAULT.tables as u32;
         let mut pool = PoolingAllocationConfig::new();
         pool.total_core_instances(concurrent_runs)
-            .total_memories(concurrent_runs)
+            .total_memories(concurrent_runs * memories)
             .total_tables(concurrent_runs.saturating_mul(tables))
-            .max_memories_per_module(1)
+            .max_memories_per_module(memories)
             .max_tables_per_module(tables)
             .max_memory_size(Limits::MEMORY_BYTES_MAX as usize)
             .max_core_instance_size(INSTANCE_BYTES_MAX)
@@ -95,8 +115,6 @@ impl Engine {
             .linear_memory_keep_resident(MEMORY_KEEP_RESIDENT_BYTES)
             .table_keep_resident(GateLimits::DEFAULT.table_elements as usize * size_of::<usize>())
             .pagemap_scan(Enabled::Auto);
-
-        let mut config = settings_to_run(tier);
         config.allocation_strategy(InstanceAllocationStrategy::Pooling(pool));
         // The settings are ours and consistent, so the only possible error is a lack of address
         // space for the pool.
@@ -183,6 +201,12 @@ impl CompileEngine {
         Self::of(&config)
     }
 
+    /// Creates an engine for metered modules that have a second memory, for the search's probes.
+    #[doc(hidden)]
+    pub fn for_probes() -> Result<Self, SandboxError> {
+        Self::of(settings(Strategy::Cranelift).wasm_multi_memory(true))
+    }
+
     fn of(config: &Config) -> Result<Self, SandboxError> {
         wasmtime::Engine::new(config).map(Self).map_err(SandboxError::engine)
     }
@@ -215,6 +239,11 @@ pub fn runs_portable_code() -> bool {
         && is_x86_feature_detected!("popcnt");
     #[cfg(not(target_arch = "x86_64"))]
     true
+}
+
+/// Opens the file by which a pool finds written pages. A confined process cannot do that.
+pub fn prepare_pools() {
+    PoolingAllocationConfig::is_pagemap_scan_available();
 }
 
 /// Returns the settings of an engine that loads code of `tier`.

@@ -82,6 +82,11 @@ impl GuestEngine {
         Ok(Self { engine, linker })
     }
 
+    /// Creates an engine for the same code, with a pool for one instance.
+    pub fn with_pool(&self) -> Result<Self, SandboxError> {
+        Self::new(self.engine.with_pool()?)
+    }
+
     /// Returns the same digest as [`Sandbox::settings_digest`](crate::Sandbox::settings_digest).
     pub fn settings_digest(&self) -> Digest {
         self.engine.settings_digest()
@@ -180,8 +185,18 @@ impl GuestEngine {
     pub fn run_watched(
         &self,
         program: &LoadedProgram,
-        mut invocation: Invocation,
+        invocation: Invocation,
         started: impl FnOnce(&mut GuestInstance<'_>),
+    ) -> Result<GuestEnd, SandboxError> {
+        self.begin(program, invocation, |guest| guest.start_and_run(started))
+    }
+
+    /// Charges the start of a run, and then does [`GuestEngine::execute`].
+    pub fn begin(
+        &self,
+        program: &LoadedProgram,
+        mut invocation: Invocation,
+        steps: impl FnOnce(&mut GuestInstance<'_>) -> wasmtime::Result<i32>,
     ) -> Result<GuestEnd, SandboxError> {
         watch_thread(&mut invocation.control);
         let data = StoreData::start(invocation, program.memory_bytes_min, program.start_gas);
@@ -189,13 +204,7 @@ impl GuestEngine {
             ControlFlow::Continue(begun) => begun,
             ControlFlow::Break(ended) => return Ok(ended?),
         };
-        self.execute(program, data, state, |guest| {
-            if guest.start()? {
-                return Ok(0);
-            }
-            started(guest);
-            guest.run()
-        })
+        self.execute(program, data, state, steps)
     }
 
     /// Creates an instance, and lets `steps` call it. `state` is the meter's state at the start.
@@ -225,7 +234,7 @@ impl GuestEngine {
 pub struct GuestInstance<'a> {
     pub store: &'a mut Store<EngineData<Memory>>,
     program: &'a LoadedProgram,
-    instance: Instance,
+    pub instance: Instance,
     pub memory: Memory,
     /// The meter's state between two calls.
     pub state: i64,
@@ -246,6 +255,15 @@ impl<'a> GuestInstance<'a> {
         // SAFETY: each engine reserves the longest memory (`MEMORY_RESERVATION_BYTES`).
         unsafe { huge_pages::request(memory.data_ptr(&*store), memory.data_size(&*store)) };
         Ok(Self { store, program, instance, memory, state })
+    }
+
+    /// Calls the start functions, `started`, and then [`GuestInstance::run`].
+    pub fn start_and_run(&mut self, started: impl FnOnce(&mut Self)) -> wasmtime::Result<i32> {
+        if self.start()? {
+            return Ok(0);
+        }
+        started(self);
+        self.run()
     }
 
     /// Calls the start functions. Returns whether an exception left one of them.
@@ -315,7 +333,7 @@ impl<'a> GuestInstance<'a> {
     }
 }
 
-fn no_such_export() -> wasmtime::Error {
+pub fn no_such_export() -> wasmtime::Error {
     wasmtime::format_err!("the instance lacks an export that its module has")
 }
 

@@ -81,6 +81,8 @@ mod engine_data;
 mod link;
 // An engine with the host functions.
 mod guest_engine;
+// Runs that record their coverage.
+mod probed;
 // States from which further runs begin.
 mod snapshot;
 // Optional features of Linux.
@@ -163,6 +165,8 @@ pub use compute_world::format::{ModuleFormat as ModuleForm, format_of as form_of
 #[doc(hidden)]
 pub mod examine {
     pub use super::demangle::demangle;
+    pub use super::engine::prepare_pools;
+    pub use super::probed::{PROBE_MEMORY, ProbeEngine, ProbedProgram};
     pub use super::reference::ReferenceRuns;
     pub use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotMemory, snapshot_file};
     pub use super::timeout_log::with_timeout_log;

@@ -154,6 +154,14 @@ impl ReferenceEngine {
         Ok(Self(BuiltEngine::Compiler(Arc::new(engine))))
     }
 
+    /// Creates an engine for the same code, whose instances begin faster but take no snapshot.
+    /// Returns `None` for an interpreter, and if the address space is too small.
+    #[doc(hidden)]
+    pub fn with_pool(&self) -> Option<Self> {
+        let BuiltEngine::Compiler(engine) = &self.0 else { return None };
+        Some(Self(BuiltEngine::Compiler(Arc::new(engine.with_pool().ok()?))))
+    }
+
     /// Does the same as [`ReferenceEngine::load_file`], with a copy of `code`.
     ///
     /// # Safety
@@ -213,6 +221,12 @@ impl Reference {
         }
     }
 
+    /// Returns whether a run can begin from the snapshot of another.
+    #[doc(hidden)]
+    pub fn allows_snapshots(&self) -> bool {
+        matches!(&self.0, CompiledFor::Compiler(_, program) if program.exports_whole_state())
+    }
+
     /// Runs the module to its end, like [`Sandbox::run`](crate::Sandbox::run).
     ///
     /// # Errors
@@ -230,7 +244,8 @@ pub struct ReferenceRuns<'a> {
 }
 
 impl<'a> ReferenceRuns<'a> {
-    /// With `memory`, a run may begin from the snapshot of an earlier one.
+    /// With `memory`, a run may begin from the snapshot of an earlier one. The engine must then
+    /// have no pool.
     pub fn new(reference: &'a Reference, memory: Option<SnapshotMemory>) -> Self {
         let snapshots = match (&reference.0, memory) {
             (CompiledFor::Compiler(engine, program), Some(memory))

@@ -172,7 +172,7 @@ pub fn differs_in_a_worker(program: &str, wasm: &[u8], gas: u64) -> Option<Strin
     (here != worker).then(|| format!("here: {here:?}\nin a worker: {worker:?}"))
 }
 
-fn work(gas: u64) -> Invocation {
+pub fn work(gas: u64) -> Invocation {
     let bytes: Vec<u8> = (0..INPUT_BYTES).map(|at| (at * at / 7) as u8).collect();
     let input = Box::new(InputBytes(bytes.clone()));
     Invocation {

@@ -7,6 +7,7 @@ mod constants;
 mod subject;
 mod agree;
 mod tally;
+mod probes;
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

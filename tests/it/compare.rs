@@ -1,8 +1,10 @@
 //! `node compare`, and `node verify` of several guests.
 
+mod classes;
 mod expected;
 mod planted;
 mod reports;
+mod search;
 
 use serde_json::{Value, json};
 
@@ -14,10 +16,11 @@ const SAVE: &str = "(call $save)";
 const FAIL: &str = "(call $proc_exit (i32.const 1))";
 const RANDOM: &str = "(drop (call $random_get (i32.const 1024) (i32.const 8)))";
 const CLOCK: &str = "(drop (call $clock_time_get (i32.const 0) (i64.const 0) (i32.const 1024)))";
+const ENDLESS: &str = "(loop (br 0))";
 const SHOW: &str = "(call $show (i32.const 8))";
 
 /// Writes `NAME.wat`. `$say` writes `text` to a descriptor, and `$save` to `path`. `$read` puts the
-/// input at 1024, and `$show` prints from there.
+/// input at 1024, `$show` prints from there, and `$has` looks for four bytes there.
 fn saving_guest(here: &Workplace, name: &str, text: &str, path: &str, body: &str) {
     let module = format!(
         r#"(import "compute" "proof_commit" (func $commit (param i32))) {}
@@ -33,6 +36,13 @@ fn saving_guest(here: &Workplace, name: &str, text: &str, path: &str, body: &str
         (func $read (result i32)
           (drop (call $fd_read (i32.const 0) (call $span (i32.const 1024) (i32.const 60000))))
           (i32.load (i32.const 16)))
+        (func $has (param i32) (result i32) (local $at i32)
+          (loop
+            (if (i32.eq (i32.load offset=1024 (local.get $at)) (local.get 0))
+              (then (return (i32.const 1))))
+            (local.set $at (i32.add (local.get $at) (i32.const 1)))
+            (br_if 0 (i32.lt_u (local.get $at) (i32.load (i32.const 16)))))
+          (i32.const 0))
         (func $save
           (drop (call $path_open (i32.const 3) (i32.const 0) (i32.const 64) (i32.const {})
             (i32.const 1) (i64.const 64) (i64.const 0) (i32.const 0) (i32.const 20)))
@@ -55,6 +65,14 @@ fn if_long(body: &str) -> String {
         "(if (i32.gt_u (local.tee $n (call $read)) (i32.const 9)) (then {body}))
          (call $show (local.get $n))"
     )
+}
+
+/// Returns a body that copies its input, after it has run the body of each word that this has.
+fn on_words(words: &[(&[u8; 4], &str)]) -> String {
+    let test = |(word, body): &(&[u8; 4], &str)| {
+        format!("(if (call $has (i32.const {})) (then {body}))", u32::from_le_bytes(**word))
+    };
+    format!("(call $read) {} (call $show)", words.iter().map(test).collect::<String>())
 }
 
 /// Returns a place with `copy.wat`, and with three inputs of which one is long.
@@ -125,10 +143,9 @@ fn equal_rejections_agree_only_beside_a_success() {
 #[test]
 fn a_run_at_a_limit_decides_nothing() {
     let here = workplace();
-    let endless = "(loop (br 0))";
     let greedy = "(drop (memory.grow (i32.const 100))) unreachable";
     for (body, limit) in
-        [(endless, "--gas 1M"), (endless, "--timeout 200ms"), (greedy, "--memory 1M")]
+        [(ENDLESS, "--gas 1M"), (ENDLESS, "--timeout 200ms"), (greedy, "--memory 1M")]
     {
         guest(&here, "old", "", &if_long(body));
         guest(&here, "new", "other", &if_long(body));
@@ -158,12 +175,13 @@ fn a_dependence_on_a_hidden_input_is_reported() {
         let warning = format!("warning: the result of new.wat depends on the {hidden}");
         says(&here.run("compare old.wat new.wat in"), 0, &[&warning, "agree: but only"]);
         says(&here.run(&VERIFY.replace("a.txt", "long.txt")), 0, &[&warning]);
+        says(&here.run("verify new.wat in/long.txt --engines wasmi"), 0, &[&warning]);
         let strict = report(&here, "new.wat in --strict");
         assert_eq!(strict["verdict"], "disagree");
         assert_eq!(strict["dependences"].as_array().unwrap().len(), 1);
     }
     // The archive of a tree has the time, too.
-    guest(&here, "new", "", &format!("{RANDOM} {CLOCK} {SAVE}"));
+    guest(&here, "new", "", &format!("{RANDOM} {CLOCK} (drop (call $read)) {SAVE}"));
     let harmless = report(&here, "new.wat in --strict --output-from tree");
     assert_eq!((&harmless["verdict"], &harmless["warnings"]), (&json!("agree"), &json!([])));
     assert_eq!(harmless["varied"][0], json!({ "name": "seed", "inputs": 8 }));
@@ -176,6 +194,13 @@ fn guests_must_agree_at_any_time_unless_one_is_given() {
     guest(&here, "new", "expired", &format!("{CLOCK} (if {is_after_2001} (then {SAY})) {COPY}"));
     says(&here.run("compare copy.wat new.wat in"), 1, &["output with --time 2029-", "+expired"]);
     says(&here.run("compare copy.wat new.wat in --time 1999-01-01T00:00:00Z"), 0, &["warning"]);
+
+    guest(&here, "old", "", COPY);
+    guest(&here, "new", "", &format!("{CLOCK} (if {is_after_2001} (then {ENDLESS})) {COPY}"));
+    for line in ["compare old.wat new.wat in", "compare new.wat in --strict", VERIFY] {
+        let ran = here.run(&format!("{line} --gas 1M"));
+        says(&ran, 2, &["unverifiable", "new.wat with --time 2029-"]);
+    }
 }
 
 #[test]

@@ -104,6 +104,16 @@ fn run_block(commands: &str, here: &Workplace) -> Ran {
     Ran { stdout: ran.stdout.replace(&target, "target/"), ..ran }
 }
 
+/// A line `...` stands for any lines. Those around it may be wrapped in another way.
+fn shows(shown: &str, printed: &str) -> bool {
+    let words = |text: &str| text.split_whitespace().collect::<String>();
+    let mut excerpts = shown.split("\n...\n");
+    match excerpts.clone().count() {
+        1 => shown == printed,
+        _ => excerpts.all(|excerpt| words(printed).contains(&words(excerpt))),
+    }
+}
+
 #[test]
 fn each_sh_block_works_and_prints_what_is_shown() {
     let here = Workplace::sharing_code();
@@ -116,10 +126,11 @@ fn each_sh_block_works_and_prints_what_is_shown() {
                 continue;
             }
             let ran = run_block(commands, &here);
-            let is_refutation = output.is_some_and(|output| output.starts_with("disagree"));
+            let is_refutation =
+                output.unwrap_or_default().lines().any(|it| it.starts_with("disagree"));
             assert_eq!(ran.code, i32::from(is_refutation), "{document}:\n{commands}{ran:?}");
             if let Some(output) = output {
-                assert_eq!(ran.stdout, output, "{document}:\n{commands}");
+                assert!(shows(output, &ran.stdout), "{document}:\n{commands}{}", ran.stdout);
                 compared += 1;
             }
         }

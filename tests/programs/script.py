@@ -19,4 +19,16 @@ if __name__ == "__main__":
         (node.work / "wrong.py").write_text("1 / 0")
         failed = node.run("compute", "run", "--python", "wrong.py", "tables")
         assert failed.returncode == 1 and "ZeroDivisionError" in failed.stderr, failed
+
+        # The search keeps no input with a century for the port, but the one that it had found runs again.
+        port, seed = (ROOT / "examples/leap" / name for name in ("new.wat", "year.txt"))
+        rule = "'no' if year % (4 if year % 100 else 400) else 'yes'"
+        (node.work / "leap.py").write_text(f"year = int(input()[:4])\nprint({rule})")
+        search = ["compare", "--guest=leap.py", f"--guest={port}", seed, "--search=200", "--engines=winch", "--json"]
+        assert json.loads(node.run(*search).stdout)["differences"][0]["aspects"][0] == "outcome"
+        (node.work / "found/findings").mkdir(parents=True)
+        (node.work / "found/findings/century").write_text("1900 AD")
+        ran = node.run(*search, "--ignore-rejected", "--corpus=found")
+        (finding,) = json.loads(ran.stdout)["search"]["findings"]
+        assert ran.returncode == 1 and (node.work / finding["path"]).read_text() == "900", ran
         print("a script runs in CPython, and its traceback reaches the user")

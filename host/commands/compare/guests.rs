@@ -63,6 +63,7 @@ impl CompareArgs {
             guests.push(ComparedGuest {
                 guest,
                 settings,
+                is_script: step.script.is_some(),
                 sees_file_names,
                 timeout_ms,
                 engine,

@@ -1,5 +1,7 @@
 //! The paths of `node compare`: guests first, and then inputs.
 
+use std::fs::File;
+use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -18,6 +20,10 @@ use compute_rerun::SliceSource;
 use compute_slices::job::Workload;
 
 const REMEDY: &str = "name each guest with --guest, and all paths are inputs";
+
+/// The first bytes of ELF, of Mach-O with one and with several CPUs, of PE, and of scripts.
+const NATIVE_STARTS: [&[u8]; 6] =
+    [b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"MZ\x90\0", b"#!/", b"#! /"];
 
 impl CompareArgs {
     /// Moves the leading programs to `guests`, unless the options have named these.
@@ -58,6 +64,17 @@ impl CompareArgs {
             self.guests.push(program::as_module(path, session));
         }
         Ok(())
+    }
+
+    /// Returns the named inputs that an operating system can run.
+    pub(super) fn native_programs(&self) -> Vec<PathBuf> {
+        let is_native = |path: &&PathBuf| {
+            let mut start = [0; 4];
+            path.is_file()
+                && File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok()
+                && NATIVE_STARTS.iter().any(|magic| start.starts_with(magic))
+        };
+        self.paths.iter().filter(is_native).cloned().collect()
     }
 
     pub(super) fn inputs(

@@ -6,15 +6,16 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use indicatif::ProgressBar;
 
-use super::programs::hint_at_proof;
+use super::beside::{contradiction, hint_at_proof, is_output};
 use super::show::print_verdict_text;
 use super::{BAR, VerifyArgs};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, guest, matrix, print_error};
+use compute_base::text::printable;
 use compute_batch::inputs::InputFile;
 use compute_batch::{Session, Spool};
 use compute_compare::{
-    Aspect, Cell, ComparedGuest, ComparedInput, Comparison, ComparisonReport, Matrix,
+    ComparedGuest, ComparedInput, Comparison, ComparisonReport, ComparisonRules, Matrix,
     ReportOptions, RunCount,
 };
 use compute_interface::color;
@@ -47,8 +48,15 @@ pub fn compare(
         ensure!(!is_given, "{option} needs a proof, and `{name}` is none; {remedy}");
     }
     slice.metadata().with_context(|| format!("cannot open slice `{}`", name.display()))?;
-    if let Some(hint) = hint.filter(|_| job.modules.is_empty()) {
-        ensure!(Workload::of_file(name).is_some(), "`{}` is no proof; {hint}", name.display());
+    if let Some(hint) = hint {
+        match contradiction(name, args, session) {
+            Ok(Some(why)) => return refuse(&why, args),
+            Ok(None) => {}
+            Err(error) if is_output(name) => return Err(error),
+            Err(error) => print_error("warning", &format_args!("{error:#}")),
+        }
+        let has_guest = !job.modules.is_empty() || Workload::of_file(name).is_some();
+        ensure!(has_guest, "`{}` is no proof; {hint}", name.display());
         print_error("note", &hint);
     }
     let guests = guests(job, name, &guest::caching_reader(session)?)?;
@@ -69,14 +77,17 @@ pub fn compare(
         RunCount { runs: args.runs, jobs },
         &progress,
     );
-    let has_world = found.cells.iter().filter_map(Cell::first).any(|run| run.observation.has_world);
     let mut warnings = Vec::new();
-    if has_world && found.agrees() {
-        let report = vary_world(verifier, &guests, engines[0], &inputs, name);
-        if let Verdict::Disagree(why) = &report.inputs[0].verdict {
-            found.disagreements.push(why.clone());
+    if found.agrees() {
+        let mut report = vary_world(verifier, &guests, engines[0], &inputs, name);
+        match report.inputs.remove(0).verdict {
+            Verdict::Disagree(why) => found.disagreements.push(why),
+            Verdict::Unverifiable(why) if guests.len() > 1 => found.failures.push(why),
+            // The engines agree on that stop.
+            Verdict::Unverifiable(why) => warnings.push(why),
+            _ => {}
         }
-        warnings = report.warnings;
+        warnings.extend(report.dependences.into_iter().map(|dependence| dependence.warning));
     }
     bar.finish_and_clear();
     for warning in &warnings {
@@ -114,6 +125,17 @@ pub fn compare(
     Ok(end_of(&found))
 }
 
+fn refuse(why: &str, args: &VerifyArgs) -> anyhow::Result<ExitStatus> {
+    print_verdict_text(&if args.json {
+        let disagreements = vec![why.to_owned()];
+        let unrun = Matrix { guests: vec![], cells: vec![], disagreements, failures: vec![] };
+        format!("{:#}\n", matrix::json(&unrun, &[]))
+    } else {
+        format!("{}: {}\n", color::verdict("disagree"), printable(why))
+    })?;
+    Ok(ExitStatus::No)
+}
+
 /// Compares the guests with other seeds and times.
 fn vary_world(
     verifier: &Verifier,
@@ -125,6 +147,7 @@ fn vary_world(
     let compared = |guest: &NamedGuest| ComparedGuest {
         guest: guest.clone(),
         settings: inputs.settings.clone(),
+        is_script: false,
         sees_file_names: false,
         timeout_ms: inputs.timeout_ms,
         engine,
@@ -140,7 +163,7 @@ fn vary_world(
             file,
             slice: inputs.slice.clone(),
         }],
-        aspects: Aspect::ALL.into(),
+        rules: ComparisonRules::default(),
         threads: 1,
         bar: ProgressBar::hidden(),
     };

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{anyhow, bail, ensure};
 
 use super::VerifyArgs;
+use super::beside::hint_at_proof;
 use crate::print_error;
 use crate::program::{self, ProgramLanguage};
 use compute_agents::known::QUICKJS;
@@ -96,14 +97,4 @@ impl VerifyArgs {
 
 fn is_proof(path: &Path) -> bool {
     (path.is_file() || path.is_dir()) && PathKind::of(path) != PathKind::Other
-}
-
-/// Suggests the proof or the pack beside an output.
-pub fn hint_at_proof(output: &Path) -> Option<String> {
-    let name = output.to_str()?;
-    let stems = [Some(name), name.strip_suffix(".output")].into_iter().flatten();
-    let mut proofs =
-        stems.flat_map(|stem| [".proof", ".proof.zip"].map(|end| format!("{stem}{end}")));
-    let proof = proofs.find(|proof| Path::new(proof).is_file())?;
-    Some(format!("to check it, name the proof beside it: `{proof}`"))
 }

@@ -8,11 +8,16 @@ use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineSample;
 use crate::guest::ComparedGuest;
 use crate::hidden::{HiddenInput, Variations};
-use crate::result::{Aspect, KnownFiles};
+use crate::result::KnownFiles;
+use crate::rules::Aspect;
 
 #[derive(Serialize)]
 pub struct Coverage {
     pub compared: Vec<Aspect>,
+    pub tolerance: Option<f64>,
+    pub answer_codes: Vec<i32>,
+    #[serde(skip)]
+    pub ignores_rejected: bool,
     pub not_compared: Vec<String>,
     pub seed: u64,
     pub time: String,
@@ -48,14 +53,17 @@ impl Coverage {
     ) -> Self {
         let varied = variations.sampled.iter().map(|&(name, inputs)| VariedInputs { name, inputs });
         let mut coverage = Self {
-            compared: comparison.aspects.clone(),
+            compared: comparison.rules.aspects.clone(),
+            tolerance: comparison.rules.tolerance,
+            answer_codes: comparison.rules.answer_codes.clone(),
+            ignores_rejected: comparison.rules.ignores_rejected,
             not_compared: omissions(comparison, records),
             seed: comparison.hidden().seed,
             time: comparison.hidden().time(),
             varied: varied.collect(),
             guests: Vec::new(),
         };
-        let mut unrecorded = comparison.aspects.clone();
+        let mut unrecorded = comparison.rules.aspects.clone();
         unrecorded.retain(|aspect| records.iter().any(|record| record.unrecorded.contains(aspect)));
         if !unrecorded.is_empty() {
             let aspects = Aspect::list(&unrecorded);
@@ -112,9 +120,13 @@ impl Coverage {
 fn omissions(comparison: &Comparison<'_>, records: &[TrialRecord]) -> Vec<String> {
     let mut omissions = vec!["logs (standard error)".to_owned()];
     let mut excluded = Aspect::ALL.to_vec();
-    excluded.retain(|aspect| !comparison.aspects.contains(aspect));
+    excluded.retain(|aspect| !comparison.rules.aspects.contains(aspect));
     if !excluded.is_empty() {
         omissions.push(format!("{} (--only)", Aspect::list(&excluded)));
+    }
+    if comparison.rules.ignores_rejected {
+        let first = &comparison.side_names()[0];
+        omissions.push(format!("inputs that {first} rejects (--ignore-rejected)"));
     }
     let prints_to_log = |guest: &ComparedGuest| {
         let world = &guest.settings.world;

@@ -6,26 +6,10 @@ use super::{ComparisonReport, ReportOptions};
 use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineFault;
 use crate::explanation::{ExplainedSide, Explanation};
-use crate::hidden::HiddenInput;
-use crate::judgement::Mismatch;
+use crate::shrink::ShrinkBudget;
+use crate::symptom::Symptom;
 
 impl Comparison<'_> {
-    pub(super) fn sentence(
-        &self,
-        record: &TrialRecord,
-        mismatch: &Mismatch,
-        names: &[String],
-    ) -> String {
-        let mut sentence = mismatch.sentence(names);
-        for input in HiddenInput::ALL {
-            let option = input.option(record.trial.hidden);
-            if option != input.option(self.hidden()) {
-                sentence += &format!(" with {option}");
-            }
-        }
-        sentence
-    }
-
     pub(super) fn explain_fault(&self, fault: &EngineFault, name: &str) -> Explanation {
         let input = &self.inputs[fault.input].file.source;
         let engines = format!("{},{}", fault.groups[0][0], fault.groups[1][0]);
@@ -34,6 +18,7 @@ impl Comparison<'_> {
             name: name.to_owned(),
             outcome: "this is a fault of an engine; `node diff` finds its place".to_owned(),
             log: Vec::new(),
+            backtrace: Vec::new(),
             // `diff` takes no script.
             command: match guest.options.first() {
                 Some(("--module", _)) => guest.command("diff", input, self.hidden(), &more),
@@ -51,32 +36,52 @@ impl Comparison<'_> {
         }
     }
 
-    /// Explains one difference of each kind first, and then further ones.
+    /// Chooses each finding of a search, then one input for each other symptom, and then further
+    /// ones. Stops and equal traps of the user's inputs count only if they are to be shrunk.
+    fn to_explain<'a>(
+        &self,
+        records: &'a [TrialRecord],
+        options: &ReportOptions,
+    ) -> Vec<(&'a TrialRecord, Symptom)> {
+        let (named, findings) = options.split(records);
+        let with_symptoms = |record| self.symptoms(record).into_iter().map(move |it| (record, it));
+        let mut chosen: Vec<_> = findings.iter().flat_map(with_symptoms).collect();
+        let mut seen: HashMap<Symptom, usize> = HashMap::new();
+        let mut ranked = Vec::new();
+        for (record, symptom) in named.iter().flat_map(with_symptoms) {
+            let is_found =
+                record.trial.hidden == self.hidden() && chosen.iter().any(|(_, it)| *it == symptom);
+            if !is_found && (!symptom.aspects.is_empty() || options.shrink_budget.is_some()) {
+                let rank = seen.entry(symptom.clone()).or_default();
+                ranked.push((*rank, (record, symptom)));
+                *rank += 1;
+            }
+        }
+        ranked.sort_by_key(|(rank, (_, symptom))| (*rank, symptom.aspects.is_empty()));
+        chosen.extend(ranked.into_iter().take(options.explained).map(|(_, it)| it));
+        chosen
+    }
+
     pub(super) fn add_explanations(
         &self,
         records: &[TrialRecord],
         options: &ReportOptions,
         report: &mut ComparisonReport,
     ) {
-        let mut seen: HashMap<&Mismatch, usize> = HashMap::new();
-        let mut ranked = Vec::new();
-        for record in records {
-            for mismatch in &record.judgement.mismatches {
-                let rank = seen.entry(mismatch).or_default();
-                ranked.push((*rank, record, mismatch));
-                *rank += 1;
-            }
-        }
-        ranked.sort_by_key(|(rank, ..)| *rank);
-        ranked.truncate(options.explained);
+        let ranked = self.to_explain(records, options);
         self.begin_phase("differences examined", ranked.len());
         let mut file_names = HashSet::new();
-        for (number, (_, record, mismatch)) in (1..).zip(ranked) {
-            let why = self.sentence(record, mismatch, &self.side_names());
-            let mut explanation = self.explain(record.trial, &mismatch.sides, why);
-            if let Some(budget) = options.shrink_budget {
-                let gas = record.sides.iter().flatten().filter_map(|side| side.gas).max();
-                match self.shrink(record.trial, mismatch, gas.unwrap_or(0), budget) {
+        for (number, (record, symptom)) in (1..).zip(ranked) {
+            let mut mismatches = record.judgement.mismatches.iter();
+            let why = match mismatches.find(|it| it.sides[..] == symptom.sides) {
+                Some(mismatch) => mismatch.sentence(&self.side_names()),
+                None if symptom.outcomes.contains(&None) => "a run is stopped".to_owned(),
+                None => self.trap_sentence(record),
+            };
+            let why = why + &self.variation_of(record.trial);
+            let mut explanation = self.explain(record, &symptom.sides, why);
+            if let Some(time) = options.shrink_budget {
+                match self.explain_shrunk(record, &symptom, ShrinkBudget::of_time(time)) {
                     Ok(mut shrunk) => {
                         if !file_names.insert(shrunk.name.clone()) {
                             shrunk.name = format!("{number}-{}", shrunk.name.display()).into();

@@ -24,7 +24,8 @@ pub struct GasTotal {
 
 impl GasTotals {
     pub fn of(names: &[String], records: &[TrialRecord]) -> Self {
-        let is_done = |side: &Option<ResultSummary>| side.is_some_and(|side| side.is_done);
+        let is_done =
+            |side: &Option<ResultSummary>| side.is_some_and(|side| side.class.is_success());
         let mut done: Vec<_> = records.iter().filter(|it| it.sides.iter().all(is_done)).collect();
         // Some expected results may lack a proof.
         let has_gas = |record: &&TrialRecord| record.sides[0].is_some_and(|it| it.gas.is_some());

@@ -8,9 +8,9 @@ use compute_interface::figures::{count, counted};
 use compute_slices::verdict::Verdict;
 use textwrap::{Options, WordSplitter};
 
-use super::{ComparisonReport, InputCounts};
+use super::ComparisonReport;
 use crate::explanation::Explanation;
-use crate::result::Aspect;
+use crate::rules::Aspect;
 
 const COLUMNS: usize = 100;
 
@@ -62,6 +62,9 @@ pub fn explanation_text(explanation: &Explanation) -> String {
         wrap(&mut text, sign, 6, &format!("{}: {}", side.name, side.outcome));
         for line in &side.log {
             text += &format!("      | {line}\n");
+        }
+        for line in &side.backtrace {
+            text += &format!("    {line}\n");
         }
     }
     for line in &explanation.diff {
@@ -135,8 +138,11 @@ impl ComparisonReport {
     pub(super) fn summary(&self) -> String {
         let coverage = &self.coverage;
         let mut text = String::new();
-        rows(&mut text, "inputs", [self.counts.line()]);
-        rows(&mut text, "compared", [Aspect::list(&coverage.compared)]);
+        let guests: Vec<_> = coverage.guests.iter().map(|it| &*it.guest).collect();
+        rows(&mut text, "guests", [guests.join(", ")]);
+        rows(&mut text, "inputs", [self.input_line()]);
+        let numbers = coverage.tolerance.map(|it| format!("numbers within --tolerance {it:e}"));
+        rows(&mut text, "compared", [Aspect::list(&coverage.compared)].into_iter().chain(numbers));
         rows(&mut text, "not compared", coverage.not_compared.clone());
         let mut world = format!("--seed {} --time {}", coverage.seed, coverage.time);
         for varied in &coverage.varied {
@@ -145,15 +151,41 @@ impl ComparisonReport {
         rows(&mut text, "world", [world]);
         rows(&mut text, "engines", self.engine_lines());
         rows(&mut text, "gas", self.gas_lines());
+        for (label, lines) in &self.more_rows {
+            rows(&mut text, label, lines.clone());
+        }
         for warning in &self.warnings {
             paragraph(&mut text, "warning", warning);
         }
         match self.verdict.why() {
             Some(why) => paragraph(&mut text, self.verdict.word(), why),
-            None if self.dependences.is_empty() => text += "agree\n",
-            None => text += "agree: but only with the same seed and time; --strict refuses that\n",
+            None if self.remarks.is_empty() => text += "agree\n",
+            None => paragraph(&mut text, "agree", &self.remarks.join("; ")),
         }
         text
+    }
+
+    fn input_line(&self) -> String {
+        let list = |counts: &[(u64, &str)]| -> Vec<String> {
+            let shown = counts.iter().filter(|(number, _)| *number > 0);
+            shown.map(|(number, state)| format!("{number} {state}")).collect()
+        };
+        let counts = &self.counts;
+        let rejected = match self.coverage.ignores_rejected {
+            true => "rejected and ignored",
+            false => "rejected by all in the same way",
+        };
+        let classes = list(&[
+            (counts.rejected, rejected),
+            (counts.trapped, "trapped"),
+            (counts.unread, "unread"),
+        ]);
+        let mut equal = format!("{} equal", counts.inputs - counts.different - counts.stopped);
+        if !classes.is_empty() {
+            equal += &format!(" ({})", classes.join(", "));
+        }
+        let others = list(&[(counts.different, "different"), (counts.stopped, "undecided")]);
+        [vec![equal], others].concat().join(", ")
     }
 
     fn engine_lines(&self) -> Vec<String> {
@@ -186,20 +218,5 @@ impl ComparisonReport {
             lines.push(line);
         }
         lines
-    }
-}
-
-impl InputCounts {
-    fn line(&self) -> String {
-        let mut line = format!("{} equal", self.agree);
-        if self.rejected > 0 {
-            line += &format!(" ({} rejected by all in the same way)", self.rejected);
-        }
-        for (number, state) in [(self.disagree, "different"), (self.undecided, "undecided")] {
-            if number > 0 {
-                line += &format!(", {number} {state}");
-            }
-        }
-        line
     }
 }

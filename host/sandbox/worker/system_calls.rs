@@ -95,18 +95,18 @@ pub fn filter_for(purpose: ProcessPurpose) -> Result<BpfProgram, BackendError> {
         let not_executable = argument(2, SeccompCmpOp::MaskedEq(libc::PROT_EXEC as u64), 0)?;
         Ok::<CallRules, BackendError>((call, rules([[not_executable]])?))
     };
+    let scan = (libc::SYS_ioctl, rules([[argument(1, SeccompCmpOp::Eq, PAGEMAP_SCAN)?]])?);
     match purpose {
         ProcessPurpose::Compile => {
             filter(&[], [data_only(libc::SYS_mmap)?, data_only(libc::SYS_mprotect)?])
         }
         ProcessPurpose::Verify => {
             let more = [libc::SYS_mmap, libc::SYS_mprotect, libc::SYS_pread64];
-            filter(&more, [sync_core()?])
+            filter(&more, [sync_core()?, scan])
         }
         ProcessPurpose::RunGuests => {
-            let scan = rules([[argument(1, SeccompCmpOp::Eq, PAGEMAP_SCAN)?]])?;
             let data_only = [data_only(libc::SYS_mmap)?, data_only(libc::SYS_mprotect)?];
-            filter(&[], data_only.into_iter().chain([(libc::SYS_ioctl, scan)]))
+            filter(&[], data_only.into_iter().chain([scan]))
         }
     }
 }

@@ -39,6 +39,9 @@ fn plain_files_are_found_by_name_and_never_the_input() {
     says(&here.run("compare copy.wat in --expected want --gas-increase-max 1%"), 2, &["proofs"]);
     guest(&here, "new", "", &format!("{COPY} {SAVE}"));
     says(&here.run("compare copy.wat new.wat in --expected want"), 1, &["/out/report.txt"]);
+    here.file("want/gone.out", "");
+    let ran = here.run("compare copy.wat in --expected want --require-all");
+    says(&ran, 2, &["no input for 1 expected result, such as `want/gone.out`"]);
     here.file("want/b.err", "");
     says(&here.run("compare copy.wat in --expected want"), 2, &["both `want/b.err` and"]);
     says(&here.run("compare copy.wat want/b.out want/b.err --expected want"), 2, &["2 undecided"]);
@@ -54,7 +57,7 @@ fn an_expected_tree_is_compared_file_by_file() {
         |line: &str| here.run(&format!("compare {line} --expected want --output-from tree"));
     let same = compare("old.wat in --gas-increase-max 0%");
     says(&same, 0, &["standard output, which", "(+0.0%)"]);
-    assert!(!same.stdout.contains("warning"), "{same:?}");
+    assert!(!same.stdout.contains("expected file"), "{same:?}");
     says(&compare("new.wat in"), 1, &["`/out/report.txt` differs at line 1, column 7: -total 10"]);
     says(&here.run("compare old.wat in --expected want"), 2, &["had `--output-from tree`"]);
     here.file("want/a.txt.output/report.txt", "total 99\n");

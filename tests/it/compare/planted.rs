@@ -7,6 +7,8 @@ use serde_json::json;
 use super::report;
 use crate::support::{Ran, Workplace, require, root};
 
+const STRIP: &str = "-Cstrip=symbols";
+
 /// Prints the sum of each key.
 const SOURCE: &str = r#"
 fn main() {
@@ -23,9 +25,9 @@ fn main() {
     }
 }"#;
 
-fn build(here: &Workplace, name: &str, source: &str) {
+pub fn build(here: &Workplace, name: &str, source: &str, option: &str) {
     let mut rustc = Command::new("rustc");
-    rustc.args(["--edition=2024", "--target=wasm32-wasip2", "-Awarnings", "-Cstrip=symbols"]);
+    rustc.args(["--edition=2024", "--target=wasm32-wasip2", "-Awarnings", option]);
     rustc.arg("-Coverflow-checks=off").arg(here.file(format!("{name}.rs"), source));
     rustc.arg("--out-dir").arg(here.path("")).current_dir(root());
     Ran::of(rustc).output();
@@ -41,9 +43,9 @@ fn planted_faults_are_found_and_shrunk() {
     here.file("in/plain", &rows);
     here.file("in/large", format!("{rows}z 40000\n{rows}z 50000\n{rows}"));
     here.file("in/unended", format!("{rows}last 5"));
-    build(&here, "right", SOURCE);
+    build(&here, "right", SOURCE, STRIP);
     let compare = |from, to, options| {
-        build(&here, "wrong", &SOURCE.replace(from, to));
+        build(&here, "wrong", &SOURCE.replace(from, to), STRIP);
         report(&here, &format!("right.wasm wrong.wasm in --engines winch {options}"))
     };
     let shrink = "--shrink --shrink-budget 1h";

@@ -1,0 +1,200 @@
+//! The verdict of a comparison, which follows from the counts of what was compared.
+
+use std::collections::BTreeSet;
+
+use compute_interface::figures::counted;
+use compute_sandbox::Outcome;
+use compute_slices::verdict::Verdict;
+
+use super::inputs::InputCounts;
+use super::{ComparisonReport, NamedDependence, ReportOptions};
+use crate::comparison::{Comparison, TrialRecord};
+use crate::engines::EngineSample;
+use crate::result::RunClass;
+
+/// Exit codes that a message names.
+const SHOWN_CODES_MAX: usize = 8;
+
+const UNREAD_REMEDY: &str = "a guest that takes a path needs `--arg /in/slice`";
+
+/// Something that an agreement says nothing about.
+struct ComparisonGap {
+    /// Stands beside the verdict.
+    summary: String,
+    warning: String,
+}
+
+impl ComparisonGap {
+    fn new(summary: String, remedy: &str) -> Self {
+        Self { warning: format!("{summary}; {remedy}"), summary }
+    }
+
+    fn with_example(summary: String, example: impl std::fmt::Display, remedy: &str) -> Self {
+        Self { warning: format!("{summary}, such as `{example}`; {remedy}"), summary }
+    }
+}
+
+impl Comparison<'_> {
+    pub(super) fn conclude(
+        &self,
+        report: &mut ComparisonReport,
+        records: &[TrialRecord],
+        samples: &[EngineSample],
+        options: &ReportOptions,
+    ) {
+        report.counts = InputCounts::of(&report.inputs);
+        let gaps = self.gaps(report, options);
+        let summary = gaps.iter().map(|gap| &*gap.summary).collect::<Vec<_>>().join(", and ");
+        report.warnings.extend(gaps.into_iter().map(|gap| gap.warning));
+        let failed = samples.iter().find(|it| options.engines.is_some() && it.failure.is_some());
+
+        report.verdict = if let Some(verdict) = report.objection(options) {
+            verdict
+        } else if let Some(why) = self.lack_of_success(records, options) {
+            if let ([], Some(first)) = (&report.differences[..], records.first()) {
+                let sides: Vec<_> = (0..first.sides.len()).collect();
+                report.differences.push(self.explain(first, &sides, "each guest fails".to_owned()));
+            }
+            Verdict::Unverifiable(why)
+        } else if let Some(EngineSample { side, engine, .. }) = failed {
+            Verdict::Unverifiable(format!("{} has no result on {engine}", self.side_names()[*side]))
+        } else if options.requires_all && !summary.is_empty() {
+            Verdict::Unverifiable(format!("{summary}, which --require-all refuses"))
+        } else {
+            report.remarks = self.remarks(report, &summary, options);
+            Verdict::Agree
+        };
+    }
+
+    fn gaps(&self, report: &ComparisonReport, options: &ReportOptions) -> Vec<ComparisonGap> {
+        let InputCounts { inputs, trapped, unread, .. } = report.counts;
+        let inputs = counted(inputs, "input");
+        let first = |class| report.inputs.iter().find(|it| it.is_equal && it.class == class);
+        let mut gaps = Vec::new();
+        if let Some(first) = first(RunClass::Trapped).filter(|_| options.search.is_none()) {
+            let summary = format!("a guest traps on {trapped} of {inputs}");
+            gaps.push(ComparisonGap::with_example(
+                summary,
+                &first.input,
+                "`node run` shows the backtrace",
+            ));
+        }
+        if let Some(first) = first(RunClass::Unread) {
+            let summary = format!("no guest reads {unread} of {inputs}");
+            gaps.push(ComparisonGap::with_example(summary, &first.input, UNREAD_REMEDY));
+        }
+        if let [first, ..] = &options.programs[..] {
+            let summary =
+                format!("the inputs include {}", counted(options.programs.len() as u64, "program"));
+            let remedy = "it is no guest, and has not run; compare with its results by --expected";
+            gaps.push(ComparisonGap::with_example(summary, first.display(), remedy));
+        }
+        let unused = self.expected.as_ref().map(|it| it.unused(&self.inputs)).unwrap_or_default();
+        if let Some(first) = unused.first() {
+            let summary = format!(
+                "there is no input for {}",
+                counted(unused.len() as u64, "expected result")
+            );
+            gaps.push(ComparisonGap::with_example(
+                summary,
+                first.display(),
+                "add it, or remove the result",
+            ));
+        }
+        if let ([only], None, None) = (&report.coverage.guests[..], &self.expected, options.search)
+            && only.engines.len() == 1
+        {
+            let summary = "only one guest has run, on one engine".to_owned();
+            gaps.push(ComparisonGap::new(summary, "name another guest, or add `--engines all`"));
+        }
+        if let Some(search) = options.search {
+            for (count, start, remedy) in [
+                (search.unread, "no guest reads", UNREAD_REMEDY),
+                (
+                    search.stopped,
+                    "the search has stopped",
+                    "a costlier seed raises its limit on gas",
+                ),
+            ] {
+                let summary = format!("{start} {}", counted(count, "mutation"));
+                gaps.extend((count > 0).then(|| ComparisonGap::new(summary, remedy)));
+            }
+        }
+        gaps
+    }
+
+    /// Returns a message if no guest has succeeded.
+    fn lack_of_success(&self, records: &[TrialRecord], options: &ReportOptions) -> Option<String> {
+        if options.search.is_some_and(|search| search.answered > 0) {
+            return None;
+        }
+        let mut codes = BTreeSet::new();
+        for record in records.iter().filter(|record| !record.judgement.is_ignored) {
+            for run in self.guest_sides().filter_map(|(side, _)| record.sides[side]) {
+                match run.outcome {
+                    _ if run.class.is_success() => return None,
+                    Outcome::Failed(code) => drop(codes.insert(code)),
+                    _ => {}
+                }
+            }
+        }
+        let mut why =
+            "no guest has succeeded on any input; check their arguments and the inputs".to_owned();
+        if !codes.is_empty() {
+            let codes: Vec<_> = codes.iter().take(SHOWN_CODES_MAX).map(i32::to_string).collect();
+            why += &format!(
+                "; if their exit codes are answers, add --answer-codes={}",
+                codes.join(",")
+            );
+        }
+        Some(why)
+    }
+
+    fn remarks(
+        &self,
+        report: &ComparisonReport,
+        gaps: &str,
+        options: &ReportOptions,
+    ) -> Vec<String> {
+        let mut remarks = Vec::new();
+        if let Some(search) = options.search {
+            let sought = if self.guests.len() > 1 { "difference" } else { "trap" };
+            remarks.push(format!("no {sought} in {}", counted(search.compared, "input")));
+        }
+        remarks.extend(self.rules.tolerance.map(|it| format!("within --tolerance {it:e}")));
+        if !report.dependences.is_empty() {
+            remarks.push("but only with the same seed and time; --strict refuses that".to_owned());
+        }
+        if !gaps.is_empty() {
+            remarks.push(format!("but {gaps}; --require-all refuses that"));
+        }
+        remarks
+    }
+}
+
+impl ComparisonReport {
+    /// A disagreement outweighs any number of inputs that decide nothing.
+    fn objection(&self, options: &ReportOptions) -> Option<Verdict> {
+        let InputCounts { inputs, different, trapped, stopped, .. } = self.counts;
+        let inputs = counted(inputs, "input");
+        let of_gas = options.gas_increase_percent_max.map(|percent| self.gas.check(percent));
+        Some(if different > 0 {
+            Verdict::Disagree(format!("the results differ for {different} of {inputs}"))
+        } else if trapped > 0 && options.search.is_some() {
+            Verdict::Disagree(format!("a guest traps on {trapped} of {inputs}"))
+        } else if options.is_strict
+            && let Some(NamedDependence { guest, on, .. }) = self.dependences.first()
+        {
+            Verdict::Disagree(format!("the result of {guest} depends on the {}", on.name()))
+        } else if stopped == 0 || matches!(of_gas, Some(Verdict::Disagree(_))) {
+            of_gas.filter(|verdict| *verdict != Verdict::Agree)?
+        } else {
+            let why = format!("nothing is decided for {stopped} of {inputs}");
+            let mut verdicts = self.inputs.iter().filter(|it| !it.is_equal).map(|it| &it.verdict);
+            match verdicts.any(|verdict| matches!(verdict, Verdict::Unverifiable(_))) {
+                true => Verdict::Unverifiable(why),
+                false => Verdict::NotComparable(why),
+            }
+        })
+    }
+}

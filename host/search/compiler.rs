@@ -1,0 +1,48 @@
+//! The confined child that adds the probes to a guest, and compiles it.
+
+use std::io;
+
+use anyhow::Context as _;
+use compute_rerun::NamedGuest;
+use compute_sandbox::isolation::CodeFile;
+use compute_sandbox::worker::{self, Bounds, ProcessPurpose};
+use compute_sandbox::{Admitted, CodeTier, CompileEngine, GateLimits, meter};
+
+use crate::code_map::MappedFunction;
+use crate::messages::{SearchChild, own_socket, receive, send};
+use crate::probes::instrument;
+
+pub const COMMAND: &str = "compile-with-probes";
+
+const BOUNDS: Bounds = Bounds { cpu_seconds: 1_800, memory_bytes: 12 << 30 };
+
+type ProbedCode = (Vec<u8>, Vec<MappedFunction>);
+
+pub fn compile(guest: &NamedGuest) -> anyhow::Result<(CodeFile, Vec<MappedFunction>)> {
+    let compiled = SearchChild::start(COMMAND)?.exchange(|socket| {
+        send(&socket, &guest.wasm())?;
+        receive::<Result<ProbedCode, String>>(&socket)
+    });
+    let compiled = compiled.and_then(|result| result.map_err(anyhow::Error::msg));
+    let (code, functions) =
+        compiled.with_context(|| format!("cannot compile {} for coverage", guest.name))?;
+    Ok((CodeFile::new(&code[..], CodeTier::Optimised)?, functions))
+}
+
+pub fn serve() -> io::Result<()> {
+    worker::enter()?;
+    let socket = own_socket()?;
+    let engine = CompileEngine::for_probes().map_err(io::Error::other)?;
+    worker::confine(BOUNDS, ProcessPurpose::Compile)?;
+    let compiled = compile_with_probes(&engine, &receive::<Vec<u8>>(&socket)?);
+    send(&socket, &compiled.map_err(|error| format!("{error:#}")))
+}
+
+/// Compiles a module that has passed the gate, in this process.
+pub fn compile_with_probes(engine: &CompileEngine, wasm: &[u8]) -> anyhow::Result<ProbedCode> {
+    let admitted = Admitted::passed(&GateLimits::DEFAULT, wasm.into());
+    let lowered = admitted.lowered();
+    let plain = meter::lower(&lowered)?.map_or(lowered, Into::into);
+    let (probed, blocks) = instrument(&plain)?;
+    Ok((engine.compile(&probed)?, MappedFunction::all_of(wasm, &plain, &blocks)?))
+}

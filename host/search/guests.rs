@@ -1,0 +1,97 @@
+//! `ProbedGuests`: runs one input on all guests, in a worker, and judges it as a comparison does.
+
+use compute_compare::{GuestResult, Judgement, NoResult, RunClass};
+use compute_rerun::{EngineJob, EngineResult, SeriesRunner};
+use compute_sandbox::examine::ProbedProgram;
+use compute_sandbox::{InputBytes, Invocation};
+
+use crate::cause::FindingKind;
+use crate::features::InputStatus;
+use crate::messages::{InputTally, WorkerSetup};
+use crate::probes::ProbeMemory;
+use crate::trial::{ProbedRun, ProbedTrial};
+
+pub struct ProbedGuests<'a> {
+    pub setup: &'a WorkerSetup,
+    pub jobs: &'a [EngineJob],
+    pub programs: Vec<ProbedProgram>,
+    pub runner: SeriesRunner<'a>,
+    /// The first failure of the host. No later result counts.
+    pub failure: Option<String>,
+}
+
+impl ProbedGuests<'_> {
+    pub fn run(&mut self, input: &[u8], gas_max: Option<&[u64]>) -> ProbedTrial {
+        self.run_and_read(input, gas_max, |_| {})
+    }
+
+    pub fn run_and_read(
+        &mut self,
+        input: &[u8],
+        gas_max: Option<&[u64]>,
+        mut read: impl FnMut(ProbeMemory<'_>),
+    ) -> ProbedTrial {
+        let WorkerSetup { map, rules } = self.setup;
+        let mut visits = Vec::with_capacity(map.blocks.len() / 4);
+        let mut runs = Vec::new();
+        let mut results = Vec::new();
+        let mut complaint = Vec::new();
+        let mut total_gas: u64 = 0;
+        for (index, (job, program)) in self.jobs.iter().zip(&self.programs).enumerate() {
+            let first_block = map.guests[index].start;
+            let first_visit = visits.len();
+            let mut outcome = "";
+            let execute = |mut invocation: Invocation| {
+                if let Some(gas_max) = gas_max {
+                    invocation.limits.gas = invocation.limits.gas.min(gas_max[index]);
+                    // A timeout would make the search depend on the machine.
+                    invocation.control.deadline = None;
+                }
+                let end = program.run(invocation, &mut |memory| {
+                    let own = ProbeMemory(memory).visits();
+                    visits.extend(own.map(|(block, count)| (first_block + block, count)));
+                    read(ProbeMemory(memory));
+                });
+                let end = end.map_err(|error| EngineResult::of_error(&error))?;
+                total_gas = total_gas.saturating_add(end.usage.gas);
+                outcome = end.outcome.code().0;
+                if !rules.is_answer(end.outcome) {
+                    complaint.extend_from_slice(&end.log);
+                }
+                Ok(end)
+            };
+            let result = match self.runner.run(job, Box::new(InputBytes(input.to_vec())), execute) {
+                Ok((run, _)) => GuestResult::of(run, &job.inputs.settings),
+                Err(failure) => GuestResult::of_answer(failure, &job.inputs.settings),
+            };
+            if let Err(NoResult::Failed(why)) = &result {
+                self.failure.get_or_insert_with(|| why.clone());
+            }
+            let gas = result.as_ref().ok().and_then(|result| result.gas);
+            let class = RunClass::of(&result, rules);
+            runs.push(ProbedRun { class, outcome, gas, visits: first_visit..visits.len() });
+            results.push(result);
+        }
+        let judgement = Judgement::of(&results, rules);
+        let has = |class| runs.iter().any(|run| run.class == class);
+        let kind = match () {
+            () if judgement.is_ignored => None,
+            () if has(RunClass::Trapped) => Some(FindingKind::Trap),
+            () if !judgement.mismatches.is_empty() => Some(FindingKind::Difference),
+            () => has(RunClass::Stopped).then_some(FindingKind::Costly),
+        };
+        let status = match kind {
+            Some(_) => InputStatus::Suspect,
+            None if has(RunClass::Rejected) => InputStatus::Rejected,
+            None => InputStatus::Answered,
+        };
+        let is_answered = status == InputStatus::Answered && !input.is_empty();
+        let tally = InputTally {
+            answered: (is_answered && has(RunClass::Answered)).into(),
+            unread: (is_answered && !has(RunClass::Answered)).into(),
+            ignored: judgement.is_ignored.into(),
+            stopped: (kind == Some(FindingKind::Costly)).into(),
+        };
+        ProbedTrial { status, kind, tally, complaint, runs, visits, gas: total_gas }
+    }
+}
