@@ -103,7 +103,7 @@ impl SendReport {
         }
         if self.excluded > 0 {
             let noun = if self.excluded == 1 { "file or folder" } else { "files or folders" };
-            let why = if self.has_patterns { "" } else { " that systems add, like .DS_Store" };
+            let why = if self.has_patterns { "" } else { " that systems add by themselves" };
             print_error("note", &format_args!("excluded {} {noun}{why}", count(self.excluded)));
         }
     }
