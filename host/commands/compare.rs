@@ -65,7 +65,7 @@ pub struct CompareArgs {
     /// Compare nothing for an input that the first guest, or its expected result, rejects
     #[arg(long)]
     ignore_rejected: bool,
-    /// The number of differences that are explained and shrunk
+    /// The number of differences that are explained and shrunk, besides the findings of a search
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<usize>(1..=10_000))]
     explain: usize,
     /// Write a small input for each explained difference, to DIR or else to `shrunk`

@@ -5,6 +5,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use futures_util::future::{maybe_done, poll_immediate};
 use indicatif::{ProgressBar, ProgressStyle};
 use serde_json::Value;
 use tokio::signal::unix::{SignalKind, signal};
@@ -67,6 +68,19 @@ pub async fn interrupted() {
         _ = interrupt.recv() => {}
         _ = terminate.recv() => {}
     }
+}
+
+/// Calls `action` on another thread at the next such signal, which no longer ends the process.
+pub fn on_interrupt(action: impl FnOnce() + Send + 'static) -> io::Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
+    // The first poll installs the handlers.
+    let mut signal = Box::pin(maybe_done(interrupted()));
+    runtime.block_on(poll_immediate(&mut signal));
+    let wait = move || {
+        runtime.block_on(signal);
+        action();
+    };
+    std::thread::Builder::new().spawn(wait).map(drop)
 }
 
 /// Returns true if the reader of our output has closed the pipe.

@@ -8,12 +8,9 @@ use compute_compare::ComparedInput;
 use fastrand::Rng;
 
 use crate::corpus::{START_GAS, SearchCorpus};
-use crate::messages::{MutationBatch, SearchTask, SearchWork};
+use crate::messages::{INPUT_BYTES_MAX, MutationBatch, SearchTask, SearchWork};
 use crate::pool::{SearchPool, TASKS_MAX};
 use crate::report::SearchReport;
-
-/// Longest input of a search.
-pub const INPUT_BYTES_MAX: u64 = 64 << 20;
 
 /// A mutation may need this multiple of the gas of the costliest seed.
 const GAS_FACTOR: u64 = 200;

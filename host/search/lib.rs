@@ -26,9 +26,9 @@ mod scripts;
 mod campaign;
 mod search;
 
-pub use self::campaign::INPUT_BYTES_MAX;
 pub use self::compiler::compile_with_probes;
 pub use self::coverage::GuestCoverage;
+pub use self::messages::INPUT_BYTES_MAX;
 pub use self::report::{SearchEnd, SearchReport};
 pub use self::search::{InputSearch, SearchOptions};
 

@@ -18,6 +18,9 @@ use crate::cause::{FindingCause, SuspectRank, UsualPaths};
 use crate::code_map::CodeMap;
 use crate::features::{CoverageFeature, InputStatus};
 
+/// Longest input of a search.
+pub const INPUT_BYTES_MAX: u64 = 64 << 20;
+
 const MESSAGE_BYTES_MAX: u64 = 2 << 30;
 
 #[derive(Serialize, Deserialize)]

@@ -123,7 +123,7 @@ fn completions(input: &[u8], tests: &[[u64; 2]], strings: &[&[u8]]) -> Vec<Opera
 pub struct OperandHints {
     /// One list for each form that has any, so that the many single bytes do not hide the others.
     by_form: Vec<Vec<OperandReplacement>>,
-    /// The replacements that are hardly accidental, the likeliest first.
+    /// The matches of several bytes, which are rarely false positives, in the order of priority.
     likely: Vec<OperandReplacement>,
 }
 

@@ -14,6 +14,7 @@ use wasm_encoder::{
 };
 use wasmparser::{BinaryReader, FunctionBody, Operator, OperatorsReader, Parser, Payload};
 
+const PAGE_BYTES: u64 = 1 << 16;
 const PAIR_BYTES: usize = 16;
 const RECORDS_START: usize = OperandTable::TESTS.end();
 const RECORD_BYTES: usize = 8;
@@ -107,8 +108,12 @@ pub fn instrument(wasm: &[u8]) -> anyhow::Result<(Vec<u8>, Vec<ProbedBlock>)> {
 }
 
 /// A block is listed again whenever its count wraps, so there is a spare page.
+pub const fn memory_bytes(blocks: usize) -> u64 {
+    ((RECORDS_START + blocks * RECORD_BYTES) as u64).next_multiple_of(PAGE_BYTES) + PAGE_BYTES
+}
+
 const fn memory_for(blocks: usize) -> MemoryType {
-    let minimum = (RECORDS_START + blocks * RECORD_BYTES).div_ceil(1 << 16) as u64 + 1;
+    let minimum = memory_bytes(blocks) / PAGE_BYTES;
     MemoryType { minimum, maximum: None, memory64: false, shared: false, page_size_log2: None }
 }
 

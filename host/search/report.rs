@@ -10,7 +10,7 @@ use compute_slices::verdict::Verdict;
 use serde::Serialize;
 
 use crate::cause::FindingKind;
-use crate::messages::{InputTally, NumberedInput};
+use crate::messages::{INPUT_BYTES_MAX, InputTally, NumberedInput};
 
 /// Limit on the findings that are saved and explained.
 const FINDINGS_MAX: usize = 10;
@@ -67,6 +67,10 @@ pub struct SearchFinding {
     pub bytes: Vec<u8>,
 }
 
+fn digits_of(content: &[u8]) -> String {
+    Digest::of(content).to_string()[..NAME_DIGITS].to_owned()
+}
+
 fn as_text<S: serde::Serializer>(path: &Path, to: S) -> Result<S::Ok, S::Error> {
     to.collect_str(&path.display())
 }
@@ -78,15 +82,13 @@ impl SearchReport {
 
     /// Returns the name of an input's file, which follows from its content.
     pub fn file_name(&self, prefix: &str, bytes: &[u8]) -> PathBuf {
-        let digest = Digest::of(bytes).to_string();
-        PathBuf::from(format!("{prefix}{}", &digest[..NAME_DIGITS])).with_extension(&self.extension)
+        PathBuf::from(format!("{prefix}{}", digits_of(bytes))).with_extension(&self.extension)
     }
 
-    /// Returns whether a path has a name of that form.
-    pub fn is_own_name(path: &Path) -> bool {
-        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
-        let digits = stem.rsplit('-').next().unwrap_or_default();
-        digits.len() == NAME_DIGITS && digits.bytes().all(|digit| digit.is_ascii_hexdigit())
+    /// Returns whether an input has such a name.
+    pub fn has_saved(input: &ComparedInput) -> bool {
+        let stem = input.file.source.file_stem().unwrap_or_default().to_string_lossy();
+        input.read(INPUT_BYTES_MAX).is_ok_and(|bytes| stem.ends_with(&digits_of(&bytes)))
     }
 
     pub(crate) fn add_finding(

@@ -9,15 +9,16 @@ use compute_compare::{ComparedGuest, ComparedInput, Comparison, in_chunks};
 use compute_interface::figures::{count, counted};
 use compute_rerun::{EngineJob, SliceSource};
 
-use crate::campaign::{INPUT_BYTES_MAX, SearchCampaign};
+use crate::campaign::SearchCampaign;
 use crate::cause::FindingKind;
 use crate::code_map::CodeMap;
 use crate::compiler::compile;
 use crate::corpus::SearchCorpus;
 use crate::coverage::GuestCoverage;
 use crate::features::InputStatus;
-use crate::messages::{NumberedInput, SearchWork, WorkerSetup};
+use crate::messages::{INPUT_BYTES_MAX, NumberedInput, SearchWork, WorkerSetup};
 use crate::pool::{SearchPool, SearchedGuests};
+use crate::probes;
 use crate::report::{SearchEnd, SearchReport};
 
 /// Without a limit of the user, the search ends at the first of these: after about a minute.
@@ -71,13 +72,18 @@ impl InputSearch {
         let mut rules = comparison.rules.clone();
         rules.ignores_rejected &= !comparison.guests[0].is_script;
         let setup = WorkerSetup { map: CodeMap::new(functions), rules };
+        let jobs: Vec<_> = guests.iter().map(job).collect();
+        for (job, blocks) in jobs.iter().zip(&setup.map.guests) {
+            // The limit applies to each memory of an instance.
+            let needed = probes::memory_bytes(blocks.len());
+            ensure!(
+                needed <= job.inputs.settings.limits.memory_bytes,
+                "recording the coverage needs a memory of {needed} bytes; raise --memory"
+            );
+        }
         Ok(Self {
             names: guests.iter().map(|it| it.guest.name.clone()).collect(),
-            guests: Arc::new(SearchedGuests {
-                codes,
-                jobs: guests.iter().map(job).collect(),
-                setup,
-            }),
+            guests: Arc::new(SearchedGuests { codes, jobs, setup }),
         })
     }
 

@@ -1,13 +1,14 @@
 //! The options of `compare --search`, and the files of its corpus.
 
+use std::fs::Permissions;
 use std::io::Write as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use futures_util::future::{maybe_done, poll_immediate};
 use serde_json::Value;
 
 use super::create_parent;
@@ -18,8 +19,7 @@ use compute_base::quantity::{count, counts, duration, sizes};
 use compute_batch::files;
 use compute_batch::inputs::{InputFile, InputFilter, NoInputs, WantedFiles};
 use compute_compare::{ComparedInput, Comparison, ComparisonReport};
-use compute_interface::client::runtime;
-use compute_interface::terminal::interrupted;
+use compute_interface::terminal::on_interrupt;
 use compute_rerun::SliceSource;
 use compute_search::{GuestCoverage, INPUT_BYTES_MAX, InputSearch, SearchOptions, SearchReport};
 
@@ -75,7 +75,7 @@ impl SearchArgs {
         let earlier = &self.corpus.as_deref().map(open_corpus).transpose()?.unwrap_or_default();
         self.skip_own_files(&mut comparison.inputs);
         let search = InputSearch::compile(comparison)?;
-        watch_signals()?;
+        on_interrupt(end_search)?;
         let options = SearchOptions {
             inputs,
             time: self.search_time,
@@ -101,7 +101,7 @@ impl SearchArgs {
         };
         let is_own = |input: &mut ComparedInput| {
             matches!(&input.slice, SliceSource::File(path) if path.starts_with(&corpus))
-                && SearchReport::is_own_name(&input.file.source)
+                && SearchReport::has_saved(input)
         };
         let own: Vec<_> = inputs.extract_if(.., is_own).collect();
         if inputs.is_empty() {
@@ -159,31 +159,26 @@ fn open_corpus(directory: &Path) -> anyhow::Result<Vec<ComparedInput>> {
 
 /// Never replaces a file. Its name follows from its content, so one that exists is usually equal.
 fn save_input(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    create_parent(path)?;
-    let created = std::fs::File::create_new(path).and_then(|mut file| {
-        file.write_all(bytes).inspect_err(|_| drop(std::fs::remove_file(path)))
-    });
-    if created.is_err() && path.exists() {
+    if path.exists() {
         let is_equal = files::read_up_to(path, bytes.len() as u64).is_ok_and(|it| it == bytes);
         ensure!(is_equal, "`{}` has been changed; rename it, and search again", path.display());
         return Ok(());
     }
-    created.with_context(|| format!("cannot write `{}`", path.display()))
+    create_parent(path)?;
+    let create = || {
+        let mut file = tempfile::Builder::new()
+            .permissions(Permissions::from_mode(0o666))
+            .tempfile_in(path.with_file_name(""))?;
+        file.write_all(bytes)?;
+        private_file::persist_new(file, path)
+    };
+    create().with_context(|| format!("cannot write `{}`", path.display()))
 }
 
-/// The first signal ends the search, and the second the command.
-fn watch_signals() -> anyhow::Result<()> {
-    let runtime = runtime()?;
-    // The first poll installs the handlers.
-    let mut first = Box::pin(maybe_done(interrupted()));
-    runtime.block_on(poll_immediate(&mut first));
-    std::thread::Builder::new().spawn(move || {
-        runtime.block_on(first);
-        IS_INTERRUPTED.store(true, Ordering::Relaxed);
-        // `timeout` and `sudo` deliver one interrupt twice.
-        std::thread::sleep(REPEAT_TIME);
-        runtime.block_on(interrupted());
-        std::process::exit(ExitStatus::Interrupted as i32);
-    })?;
-    Ok(())
+/// Handles the first signal. The second ends the command.
+fn end_search() {
+    IS_INTERRUPTED.store(true, Ordering::Relaxed);
+    // `timeout` and `sudo` deliver one interrupt twice.
+    std::thread::sleep(REPEAT_TIME);
+    let _ = on_interrupt(|| std::process::exit(ExitStatus::Interrupted as i32));
 }

@@ -19,8 +19,7 @@ use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
 use compute_base::digest::Digest;
 use compute_batch::NewFiles;
-use compute_interface::client;
-use compute_interface::terminal::{ExitStatus, interrupted};
+use compute_interface::terminal::{ExitStatus, on_interrupt};
 use compute_layout::check_job_names;
 use compute_layout::pack::check_path;
 use compute_proof::SliceProof;
@@ -179,9 +178,7 @@ fn remove_on_interrupt(directory: PathBuf) -> anyhow::Result<()> {
     if is_watched {
         return Ok(());
     }
-    let runtime = client::runtime()?;
-    std::thread::Builder::new().spawn(move || {
-        runtime.block_on(interrupted());
+    on_interrupt(|| {
         // No verdict may be printed on files that are being removed.
         let _streams = (io::stdout().lock(), io::stderr().lock());
         let directories = DIRECTORIES.lock();

@@ -52,6 +52,8 @@ fn each_cause_is_reported_once_with_any_number_of_jobs() {
     );
     let named = search("found --search=0 --corpus found");
     assert_eq!([&named["inputs"], &named["search"]], [&resumed["inputs"], &resumed["search"]]);
+    here.file("found/202701020000.txt", "a seed with a name of twelve digits");
+    assert!(search("found --search=0 --corpus found")["inputs"].to_string().contains("20270102"));
     let path = resumed["search"]["findings"][0]["path"].as_str().unwrap();
     here.file(path, "oops, my note");
     let ran = here.run("compare copy.wat new.wat in --gas 2M --search=0 --corpus found");
@@ -109,6 +111,7 @@ fn one_guest_is_searched_for_traps_and_costly_inputs() {
         &["\"spin\""],
     );
     says(&here.run("compare one.wat in --coverage"), 0, &["- has: 1 of"]);
+    here.run(&format!("{line} --memory 64KiB")).is_error("raise --memory");
     here.run(&format!("{line} --corpus in/a.txt")).is_error("cannot write to the corpus");
 }
 
