@@ -67,6 +67,10 @@ pub struct ServeArgs {
     /// `courier.listen` in the config]
     #[arg(long, value_name = "ADDRESS:PORT")]
     courier_listen: Option<ListenAddress>,
+    /// Without tokens, refuse the other accounts of this machine [default: `serve.private` in the
+    /// config]
+    #[arg(long)]
+    private: bool,
     /// Accept clients from the network through a proxy that does TLS
     #[arg(long)]
     behind_proxy: bool,
@@ -87,7 +91,7 @@ pub struct ServeArgs {
 
 pub const SERVE_EXAMPLES: &str = "\
 Examples:
-  node serve
+  node serve --private
   node serve --listen 127.0.0.1:0     # listen at any free port; the log names it
   node serve --listen localhost:7700  # listen at all addresses of a name
   node serve 2>> node.log             # log one line of JSON for each event
@@ -192,7 +196,8 @@ fn serve_and_log(
     if !args.for_command {
         services.courier.create_inbox()?;
     }
-    let settings = services.node.config.serve.clone();
+    let mut settings = services.node.config.serve.clone();
+    settings.private |= args.private;
     let listen = args.listen.as_ref().unwrap_or(&settings.listen);
     let addresses = if args.for_command { Ok(Vec::new()) } else { listen.resolve() };
     let addresses = addresses.with_context(|| format!("cannot resolve the address `{listen}`"))?;

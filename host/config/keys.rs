@@ -33,6 +33,7 @@ const KEYS: &[(&str, &[&str])] = &[
             "body_memory_bytes_max",
             "spool_bytes_max",
             "isolate_tenants",
+            "private",
         ],
     ),
     ("cluster", &["audit_one_in", "price_max", "quorum", "store"]),

@@ -2,7 +2,6 @@
 
 use std::convert::Infallible;
 use std::io;
-use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
@@ -24,8 +23,10 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Sleep, sleep};
 
+use super::local_users::ConnectionUser;
 use super::observed::{ObservedStream, StreamObserver, mapped};
 use super::problem::HttpProblem;
+use super::socket_user::TcpEnds;
 use crate::base::shares::{Pool, Share, ShareRefused};
 use crate::base::tenant::Tenant;
 
@@ -47,11 +48,11 @@ impl ConnectionTimes {
     pub const NETWORK: Self = Self { head: Duration::from_secs(10), idle: Duration::from_secs(75) };
 }
 
-/// Serves the requests on `stream`, until it ends or is idle for too long. `client` is its address,
-/// unless it uses the local socket.
+/// Serves the requests on `stream`, until it ends or is idle for too long. The local socket has no
+/// `ends`.
 pub async fn serve<T>(
     stream: T,
-    client: Option<SocketAddr>,
+    ends: Option<TcpEnds>,
     times: ConnectionTimes,
     routes: Router,
     watcher: Watcher,
@@ -64,11 +65,13 @@ pub async fn serve<T>(
         watch: HeadDeadline { phase: phase.clone(), head: times.head, end: None },
     };
     let (routes, owner) = (TowerToHyperService::new(routes), ConnectionOwner::default());
+    let user = ends.map(|ends| ConnectionUser { ends, id: Arc::default() });
     let service = service_fn(move |mut request: Request<Incoming>| {
         phase.set(ConnectionPhase::BUSY);
         request.extensions_mut().insert(owner.clone());
-        if let Some(client) = client {
-            request.extensions_mut().insert(ConnectInfo(client));
+        if let Some(user) = &user {
+            request.extensions_mut().insert(ConnectInfo(user.ends.client));
+            request.extensions_mut().insert(user.clone());
         }
         let end = IdleOnDrop { phase: phase.clone(), owner: owner.clone() };
         let response = routes.call(request);

@@ -15,7 +15,9 @@ use tokio_rustls::TlsAcceptor;
 
 use super::addresses::Addresses;
 use super::connection::{self, ConnectionTimes};
+use super::local_users::is_nodes_user;
 use super::pace::Paced;
+use super::socket_user::TcpEnds;
 use crate::base::pace::Pace;
 
 /// Limit on connections of the node's owner.
@@ -82,7 +84,8 @@ async fn serve_at_pace(
             return Ok(None);
         }
         stream.set_nodelay(true)?;
-        Ok(Some((Paced::new(stream, pace), Some(from), permit)))
+        let ends = TcpEnds { client: from, server: stream.local_addr()? };
+        Ok(Some((Paced::new(stream, pace), Some(ends), permit)))
     };
     match tls {
         None => {
@@ -113,17 +116,16 @@ async fn accept_any(listeners: &[TcpListener]) -> io::Result<(TcpStream, SocketA
 pub async fn serve_local(listener: UnixListener, routes: Router, stop: impl Future<Output = ()>) {
     let accept = async move || {
         let (stream, _) = listener.accept().await?;
-        let uid = stream.peer_cred()?.uid();
-        let is_user = uid == 0 || uid == rustix::process::geteuid().as_raw();
+        let is_user = is_nodes_user(stream.peer_cred()?.uid());
         Ok(is_user.then_some((stream, None, ())))
     };
     serve(accept, async |stream: UnixStream| Ok(stream), LOCAL_CONNECTIONS_MAX, routes, stop).await;
 }
 
-/// Accepts and serves connections. `accept` returns a stream, the client's address, and a value
+/// Accepts and serves connections. `accept` returns a stream, its addresses, and a value
 /// that lives as long as the connection, or `None` if it refused the connection.
 async fn serve<S, K, T, G>(
-    accept: impl AsyncFn() -> io::Result<Option<(S, Option<SocketAddr>, K)>>,
+    accept: impl AsyncFn() -> io::Result<Option<(S, Option<TcpEnds>, K)>>,
     handshake: impl Fn(S) -> G,
     connections_max: u64,
     routes: Router,
@@ -148,7 +150,7 @@ async fn serve<S, K, T, G>(
             () = &mut stop => break,
             (permit, accepted) = next => (permit, accepted),
         };
-        let (stream, client, guard) = match accepted {
+        let (stream, ends, guard) = match accepted {
             Ok(Some(accepted)) => accepted,
             Ok(None) => continue,
             Err(_) => {
@@ -161,7 +163,7 @@ async fn serve<S, K, T, G>(
             let _guards = (permit, guard);
             let times = ConnectionTimes::NETWORK;
             let Ok(Ok(stream)) = tokio::time::timeout(times.head, stream).await else { return };
-            connection::serve(stream, client, times, routes, watcher).await;
+            connection::serve(stream, ends, times, routes, watcher).await;
         });
     }
     // Closes the listeners, so that new clients are refused at once instead of waiting.

@@ -24,6 +24,8 @@ pub struct Serve {
     pub spool_bytes_max: u64,
     /// Whether the modules and metrics of a token are hidden from the other tokens.
     pub isolate_tenants: bool,
+    /// Whether a node without tokens closes its API to the other accounts of the machine.
+    pub private: bool,
 }
 
 /// `ADDRESS:PORT` or `NAME:PORT`. A name is resolved when the node begins to listen, and the node
@@ -102,6 +104,7 @@ impl Default for Serve {
             body_memory_bytes_max: 256 << 20,
             spool_bytes_max: 16 << 30,
             isolate_tenants: false,
+            private: false,
         }
     }
 }

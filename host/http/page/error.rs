@@ -12,12 +12,6 @@ use crate::interface::problem::PROBLEM;
 
 const PROBLEM_BYTES_MAX: usize = 64 << 10;
 
-/// Returns true for the paths of programs, whose errors stay JSON.
-pub fn is_of_api(path: &str) -> bool {
-    ["/v1/", "/handlers/"].iter().any(|prefix| path.starts_with(prefix))
-        || ["/healthz", "/readyz", "/metrics", "/mcp"].contains(&path)
-}
-
 /// Turns an error into a page with the same status. The visitor may have no token, so the page has
 /// no navigation.
 pub async fn as_page(response: Response, root: &str) -> Response {

@@ -19,6 +19,7 @@ use crate::base::text::printable;
 use crate::http::AppState;
 use crate::interface::credentials::{secret, set_cookie, wants_page};
 use crate::interface::figures::long;
+use crate::interface::local_users::is_of_api;
 use crate::interface::page::TableColumn::{Number, Text};
 use crate::interface::page::{field, heading, respond, table};
 use crate::interface::problem::HttpProblem;
@@ -79,7 +80,7 @@ pub async fn sign_in_layer(
         return next.run(request).await;
     }
     let depth = request.uri().path().matches('/').count();
-    let is_of_api = error::is_of_api(request.uri().path());
+    let is_of_api = is_of_api(request.uri().path());
     let response = next.run(request).await;
     let root = format!("./{}", "../".repeat(depth.saturating_sub(1)));
     let Some(challenge) = response.headers().get(WWW_AUTHENTICATE) else {

@@ -37,7 +37,7 @@ pub fn render(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> 
             @if tokens.is_empty() { "admin" } @else { "run" } " --save" } "."
     };
     if tokens.is_empty() {
-        let hint = html! { "Every user of this machine has all permissions. " (create) };
+        let hint = html! { "Only you and root can open these pages. " (create) };
         return Ok(empty("No tokens yet", &hint));
     }
     let columns = ["Token", "Permissions", "Account", "Validity", "Action"].map(Text);
