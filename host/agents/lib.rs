@@ -13,6 +13,7 @@ mod time_zone;
 mod journal;
 mod agent;
 mod notebook;
+mod shown;
 mod file_rules;
 mod listing;
 mod git;
@@ -35,8 +36,9 @@ pub use self::mcp::{ComponentTool, PythonTool, ToolServer};
 pub use self::notebook::notebook_of;
 pub use self::routes::AgentService;
 pub use self::runtimes::{Runtimes, StoredRuntime};
-pub use self::sensitive::{LISTED_MAX, SensitiveFiles};
+pub use self::sensitive::{LISTED_MAX, SensitiveFiles, describe_files, files_of_steps};
 pub use self::session::{PythonSession, StepLimits, warm_up};
+pub use self::shown::shown_page;
 pub use self::write_back::{RestoreReport, RestoredFile, restore_files};
 pub use compute_python_data as python_data;
 pub use compute_view::session::{

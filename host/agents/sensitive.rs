@@ -129,6 +129,15 @@ pub fn files_of_steps(journal: &Journal) -> anyhow::Result<HashSet<(String, Dige
     Ok(all)
 }
 
+/// Names files, and counts those of a full directory.
+pub fn describe_files<'a>(paths: impl Iterator<Item = &'a String>) -> String {
+    let with_group = |path: &String| {
+        (path.clone(), path.rfind('/').map_or(&**path, |end| &path[..=end]).to_owned())
+    };
+    let groups: BTreeMap<_, _> = paths.map(with_group).collect();
+    if groups.is_empty() { "no files".into() } else { name_list(&groups, LISTED_MAX) }
+}
+
 /// Names files, or the directory that causes many of them. Rare extensions come first, so that a
 /// hundred logs do not displace one key.
 pub fn name_list(causes: &BTreeMap<String, String>, names_max: usize) -> String {

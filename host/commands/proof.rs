@@ -2,6 +2,7 @@
 
 mod read;
 mod check;
+mod disclosure;
 mod pack;
 mod page;
 mod member;

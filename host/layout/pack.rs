@@ -18,7 +18,7 @@ pub use self::header::ZipHeader;
 pub use self::manifest::{
     MANIFEST_BYTES_MAX, OmittedKind, OmittedPart, PackManifest, read_manifest,
 };
-pub use self::page::{EmbeddedFile, EmbeddedJob, is_page, read_page};
+pub use self::page::{EmbeddedFile, EmbeddedJob, STATIC_TITLE, is_page, read_page};
 use crate::paths::{is_system_entry, normal_name};
 
 /// Bytes beyond the proofs' that are still read, so that a small forgery is refuted by name.

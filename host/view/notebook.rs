@@ -30,8 +30,8 @@ pub trait NotebookSource {
     /// Returns the file with this path below `.session`, if there is one.
     fn file(&self, path: &str) -> anyhow::Result<Option<Cow<'_, [u8]>>>;
 
-    /// Returns the URL of a part of a step's output.
-    fn address(&self, step: u64, content: &[u8]) -> String;
+    /// Returns the URL of a part of a step's output, if the reader can have it.
+    fn address(&self, step: u64, content: &[u8]) -> Option<String>;
 
     /// Returns whether only this process has written the journal, which saves hashing its slices.
     fn is_trusted(&self) -> bool {
@@ -96,7 +96,7 @@ impl Notebook {
             }
             self.show_changes();
             let shown = match self.html.0.len() {
-                ..HTML_BYTES_MAX => cell.render(&|content| Some(source.address(number, content))),
+                ..HTML_BYTES_MAX => cell.render(&|content| source.address(number, content)),
                 _ => html! { p .cut { "Truncated: the page has no room for step " (number) "." } },
             };
             self.html.0 += &shown.0;
@@ -182,8 +182,8 @@ impl NotebookSource for PackedSession<'_> {
         Ok(self.files.get(&format!(".session/{path}")).map(|bytes| Cow::Borrowed(*bytes)))
     }
 
-    fn address(&self, _: u64, content: &[u8]) -> String {
-        (self.address)(content)
+    fn address(&self, _: u64, content: &[u8]) -> Option<String> {
+        Some((self.address)(content))
     }
 }
 

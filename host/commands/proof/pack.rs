@@ -1,23 +1,21 @@
 //! `node proof pack`: writes one file with which a stranger verifies a proof.
 
-use std::collections::BTreeSet;
 use std::io::{BufWriter, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use indicatif::HumanBytes;
-use serde_json::{Value, json};
+use serde_json::json;
 
+use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs, files_of};
 use crate::proof_args::ProofArgs;
 use crate::waiting::while_showing;
-use crate::{ExitStatus, print, print_error, print_one, printable};
-use compute_agents::{Journal, LISTED_MAX, SensitiveFiles};
+use crate::{ExitStatus, print, print_one};
 use compute_base::storage::digest_of;
-use compute_batch::left_out::first_of;
 use compute_batch::{NewFiles, Session, Spool};
-use compute_slices::export::{OmittedKind, OmittedPart};
-use compute_verifier::pack::{EntryContent, PackContents, PackOptions};
+use compute_slices::export::EntrySource as _;
+use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{Evidence, PathKind, Signers, stem_of};
 
 #[derive(Args)]
@@ -31,12 +29,8 @@ pub struct PackArgs {
     /// Also include a runtime or a model that the recipient could fetch
     #[arg(long)]
     complete: bool,
-    /// Include the job's environment variables, as --env does
-    #[arg(long, conflicts_with = "without_env")]
-    with_env: bool,
-    /// Omit the job's environment variables; the recipient must name them
-    #[arg(long)]
-    without_env: bool,
+    #[command(flatten)]
+    environment: EnvironmentArgs,
     #[command(flatten)]
     proof: ProofArgs,
     /// Print one JSON object instead
@@ -60,8 +54,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let signers = Signers::new(session, args.proof.key.as_deref())?;
     let names_variables =
         !args.proof.job.inputs.world.or(Default::default()).environment.is_empty();
-    let is_decided = args.with_env || args.without_env || names_variables;
-    let with_environment = is_decided.then_some(!args.without_env);
+    let with_environment = args.environment.choice().or(names_variables.then_some(true));
     let options = PackOptions { is_complete: args.complete, with_environment };
     let context = || format!("cannot pack `{}`", args.paths[0].display());
     let contents = while_showing("comparing", || match PathKind::of(&files.proof) {
@@ -69,7 +62,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         PathKind::Pack | PathKind::Page => bail!("it has its files already; send it as it is"),
         _ => PackContents::of_proof(&Evidence::read(files, &parts)?, &signers, &parts, options),
     });
-    let contents = contents.with_context(context)?;
+    let mut contents = contents.with_context(context)?;
 
     let name = Path::new(&contents.manifest.proof).file_name().unwrap_or_default();
     let name = stem_of(name.as_ref()).with_added_extension("proof.zip");
@@ -86,106 +79,45 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let new_files = new_files.replace_only("a pack that this node has made", |there| {
         there.is_made && PathKind::of(there.path) == PathKind::Pack
     });
-    let sensitive = warn_of_sensitive_files(&contents, "pack", "--json").with_context(context)?;
-    if !args.proof.filter.hidden {
-        warn_of_hidden_inputs(&contents);
-    }
+    let disclosure = Disclosure {
+        noun: "pack",
+        has_chosen_environment: with_environment.is_some(),
+        has_chosen_hidden: args.proof.filter.hidden,
+        is_from_pack: false,
+    };
+    let disclosed = disclosure.review(&mut contents).with_context(context)?;
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;
     file.as_file().sync_all()?;
     let digest = digest_of(&mut file.reopen()?)?;
     new_files.place(file, &out, &digest)?;
-    list(&contents, &out, &sensitive, args.json)
-}
-
-/// Up to 0.5.0, `run` made proofs of files such as `.git/config` unasked.
-fn warn_of_hidden_inputs(contents: &PackContents) {
-    let is_hidden = |name: &&String| name.starts_with("input/") && name.contains("/.");
-    let hidden: Vec<String> = contents.entries.keys().filter(is_hidden).cloned().collect();
-    if !hidden.is_empty() {
-        let warning = format!(
-            "the pack has hidden inputs: {}. If one is secret, do not send the pack: repeat the \
-            run with a new --out",
-            first_of(&hidden)
-        );
-        print_error("warning", &warning);
-    }
-}
-
-/// Names the ignored and private files of each session, and returns all of them for `--json`.
-pub fn warn_of_sensitive_files(
-    contents: &PackContents,
-    noun: &str,
-    lister: &str,
-) -> anyhow::Result<Vec<Value>> {
-    let directories = files_of(contents).filter_map(Path::parent);
-    let journals: BTreeSet<_> = directories.filter(|it| it.ends_with(Journal::DIRECTORY)).collect();
-    let mut all = Vec::new();
-    for directory in journals.into_iter().filter_map(Path::parent) {
-        let files = SensitiveFiles::of_session(&Path::new(".").join(directory))?;
-        if files.is_empty() {
-            continue;
-        }
-        let session = directory.to_string_lossy();
-        let warning = format!(
-            "the {noun} of `{session}` has {}; {lister} lists all. If one is secret, do not send \
-            the {noun}: remove `.session`, and repeat the steps with `node mcp --exclude PATTERN`",
-            files.describe(LISTED_MAX)
-        );
-        print_error("warning", &warning);
-        let ignored = Vec::from_iter(files.ignored.keys());
-        let private = Vec::from_iter(files.private.keys());
-        all.push(json!({ "session": session, "ignored": ignored, "private": private }));
-    }
-    Ok(all)
-}
-
-/// Returns the files that a pack or a page copies.
-pub fn files_of<'a>(contents: &'a PackContents) -> impl Iterator<Item = &'a Path> {
-    contents.entries.values().filter_map(|entry| match &entry.content {
-        EntryContent::File(path) => Some(path.as_path()),
-        _ => None,
-    })
+    list(&contents, &out, disclosed, args.json)
 }
 
 fn list(
     contents: &PackContents,
     out: &Path,
-    sensitive: &[Value],
+    DisclosedFiles { listing, sensitive }: DisclosedFiles,
     json: bool,
 ) -> anyhow::Result<ExitStatus> {
-    for part in &contents.uncovered {
-        print_error("note", &format_args!("left out: {}", part.detail));
-    }
-    let files = contents.entries.iter();
-    let files = files.filter(|(_, entry)| !matches!(entry.content, EntryContent::Directory));
-    let (omitted, bytes) = (&contents.manifest.omitted, out.metadata()?.len());
-    if json {
-        let files: Vec<_> =
-            files.map(|(name, it)| json!({ "name": name, "bytes": it.bytes })).collect();
-        let file = out.to_string_lossy();
-        let mut object =
-            json!({ "file": file, "bytes": bytes, "entries": files, "omitted": omitted });
-        if !sensitive.is_empty() {
-            object["sensitive"] = sensitive.into();
+    let (file, bytes) = (out.to_string_lossy(), out.metadata()?.len());
+    let mut entries = Vec::new();
+    for (name, entry) in contents.entries.iter().filter(|(_, it)| !it.is_directory()) {
+        let mut object = json!({ "name": name, "bytes": entry.bytes });
+        if let Some(label) = contents.labels.get(name) {
+            object["copy_of"] = json!(label);
         }
-        return print_one(true, &object, "");
+        entries.push(object);
     }
-    let mut lines: Vec<String> = files
-        .map(|(name, entry)| format!("{:>10}  {name}", HumanBytes(entry.bytes).to_string()))
-        .chain(omitted.iter().map(|part| format!("{:>10}  {}", "omitted", describe(part))))
-        .collect();
-    lines.dedup();
-    lines.push(format!("{} ({})", out.display(), HumanBytes(bytes)));
-    print(lines.iter().map(|line| printable(line) + "\n").collect::<String>().as_bytes())?;
-    Ok(ExitStatus::Done)
-}
-
-fn describe(OmittedPart { kind, source, .. }: &OmittedPart) -> String {
-    match kind {
-        OmittedKind::Runtime => format!("the runtime {source}; --complete includes it"),
-        OmittedKind::Model => format!("the model {source}; --complete includes it"),
-        OmittedKind::Environment => "the environment; the recipient needs --env".to_owned(),
+    let omitted = &contents.manifest.omitted;
+    let mut object =
+        json!({ "file": file, "bytes": bytes, "entries": entries, "omitted": omitted });
+    if !sensitive.is_empty() {
+        object["sensitive"] = sensitive.into();
     }
+    if !json {
+        print(listing.as_bytes())?;
+    }
+    print_one(json, &object, &format!("{file} ({})", HumanBytes(bytes)))
 }

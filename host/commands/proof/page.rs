@@ -9,17 +9,17 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::pack::{files_of, warn_of_sensitive_files};
+use super::disclosure::{Disclosure, EnvironmentArgs, files_of};
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
-use compute_agents::Journal;
+use compute_agents::{Journal, shown_page};
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{NewFiles, Session, Spool, files};
 use compute_slices::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
 use compute_slices::verdict::Verdict;
-use compute_verifier::pack::{EntryContent, PackContents, PackEntry, PackOptions};
+use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{
     AnyProof, Evidence, EvidenceKind, HeldFiles, JobParts, OpenedResult, PartRole, PathKind,
     Signers, stem_of,
@@ -54,6 +54,18 @@ pub struct PageArgs {
     /// The program, if it is not stored here: a file (.wasm or .wat)
     #[arg(long, value_name = "FILE")]
     module: Option<OsString>,
+    #[command(flatten)]
+    environment: EnvironmentArgs,
+    /// Of a session, include only what the page shows, without inputs and variables; nobody can
+    /// rerun that page
+    #[arg(long)]
+    shown_only: bool,
+}
+
+struct CollectedPage {
+    title: String,
+    html: String,
+    listing: String,
 }
 
 pub const PAGE_EXAMPLES: &str = "\
@@ -62,27 +74,30 @@ Examples:
   node proof page answer.proof mail.html --input photo.jpg --asset model.onnx
   node proof page sales.csv.proof.zip
   node proof page work
+  node proof page work --shown-only
   node proof page verify.html
 
-With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments and the
-program. It runs the program again in the browser, offline. Without a proof, the buyer drops the
-files on it. The page of a session is a notebook, which only `node verify PAGE` runs again.";
+With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments, the
+environment and the program. The command lists them. The page runs the program again in the browser,
+offline. Without a proof, the buyer drops the files on it. The page of a session is a notebook,
+which only `node verify PAGE` runs again.";
 
 pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let kind = PathKind::of(&args.file);
     let is_result = !matches!(kind, PathKind::Page | PathKind::Other)
         || args.file.extension().is_some_and(|it| it == "zip");
-    if args.page.is_none() && args.input.is_none() && !is_result {
+    let needs_result =
+        args.input.is_some() || args.shown_only || args.environment.choice().is_some();
+    if args.page.is_none() && !needs_result && !is_result {
         let remedy = "name another file for the page, or embed a result with \
             `node proof page PROOF --input FILE`";
         let new_files = NewFiles::new(session.made_files(), [], remedy);
         let new_files = new_files.replace_only("an empty page", |it| embeds_only(it.path, &[]));
-        return put(&args.file, page(), &new_files);
+        return put(&args.file, page(), "", &new_files);
     }
     read_each(&args.file, None, session, check_result)?;
     let mut read = [&args.assets[..], std::slice::from_ref(&args.file)].concat();
-    let packed = collect(args, session, &mut read)?;
-    let html = packed.page();
+    let CollectedPage { title, html, listing } = collect(args, session, &mut read)?;
     let files = embedded_files(&html);
     let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
     let remedy = "name another file for the page; the input goes after --input";
@@ -94,9 +109,9 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let is_archive = kind == PathKind::Pack && args.file.is_file();
     let name = if is_archive { args.file.with_extension("") } else { args.file.iter().collect() };
     // `.` has no name.
-    let name = if name.file_name().is_some() { name } else { packed.title.into() };
+    let name = if name.file_name().is_some() { name } else { title.into() };
     let beside = || PathBuf::from(format!("{}.html", stem_of(&name).display()));
-    put(&args.page.clone().unwrap_or_else(beside), &html, &new_files)
+    put(&args.page.clone().unwrap_or_else(beside), &html, &listing, &new_files)
 }
 
 /// Refuses a result that a browser cannot verify, or that has a false file.
@@ -130,12 +145,14 @@ fn embedded_files(html: &str) -> Vec<Digest> {
     elements.map(|element| Digest::of(element.as_bytes())).collect()
 }
 
-fn put(path: &Path, page: &str, new_files: &NewFiles) -> anyhow::Result<ExitStatus> {
+fn put(path: &Path, page: &str, listing: &str, new_files: &NewFiles) -> anyhow::Result<ExitStatus> {
     if path == Path::new("-") {
         print(page.as_bytes())?;
+        listing.lines().for_each(|line| print_error("note", &line));
         return Ok(ExitStatus::Done);
     }
     new_files.write(path, page.as_bytes())?;
+    print(listing.as_bytes())?;
     print(printable(&format!("{}: open it in a browser", path.display())).as_bytes())?;
     print(b"\n")?;
     Ok(ExitStatus::Done)
@@ -147,7 +164,7 @@ fn collect(
     args: &PageArgs,
     session: &Session,
     read: &mut Vec<PathBuf>,
-) -> anyhow::Result<Packed<'static>> {
+) -> anyhow::Result<CollectedPage> {
     let inputs = JobInputArgs::default().with_args(args.args.clone());
     let job =
         JobArgs { modules: Vec::from_iter(args.module.clone()), inputs, ..JobArgs::default() };
@@ -155,19 +172,37 @@ fn collect(
     let held = HeldFiles { proof: args.file.clone(), ..HeldFiles::default() };
     let OpenedResult { files: mut held, mut parts, unpacked, .. } =
         OpenedResult::open(held, parts)?;
-    if Journal::of(&held.proof).is_some() {
+    let disclosure = Disclosure {
+        noun: "page",
+        has_chosen_environment: args.environment.choice().is_some(),
+        has_chosen_hidden: args.input.as_deref().is_some_and(Path::is_file),
+        is_from_pack: unpacked.is_some(),
+    };
+    let mut finish = |mut contents: PackContents, packed: Packed| {
+        read.extend(files_of(&contents).map(Path::to_owned));
+        contents.missing.iter().for_each(|why| note_missing(why));
+        let listing = disclosure.review(&mut contents)?.listing;
+        Ok(CollectedPage { html: packed.page(), title: packed.title, listing })
+    };
+    if let Some(journal) = Journal::of(&held.proof) {
         ensure!(
             args.input.is_none() && args.outputs.is_empty() && args.assets.is_empty(),
             "a session has all its files; remove --input, --output and --asset"
         );
-        let contents = session_contents(held, &parts, session)?;
-        read.extend(files_of(&contents).map(Path::to_owned));
-        // A pack has neither the modes of its files, nor the rules of git.
-        if unpacked.is_none() {
-            warn_of_sensitive_files(&contents, "page", "`node proof pack --json`")?;
+        let directory = held.proof.canonicalize()?;
+        let title = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        if args.shown_only {
+            let note = "the page has the code, its output and images, the names of the files, and \
+                the start of each written one; it cannot be rerun";
+            print_error("note", &note);
+            let html = shown_page(&journal, &title)?;
+            return Ok(CollectedPage { title, html, listing: String::new() });
         }
-        return embed_session(&contents);
+        let contents = session_contents(held, &parts, session)?;
+        let packed = embed_session(&contents, title)?;
+        return finish(contents, packed);
     }
+    ensure!(!args.shown_only, "--shown-only needs a session; of another result, send the output");
     let proof = AnyProof::read_signed(&held.proof)?;
     for path in &args.assets {
         let digest = files::open_asset("of the run", path)?.digest();
@@ -187,17 +222,24 @@ fn collect(
     let evidence = Evidence::read(held, &parts)?;
     // This node may have the variables that a pack has left out as secrets.
     let environment = proof.proofs()[0].job().world.environment;
-    let with_environment = Some(unpacked.is_none() || parts.packed.contains_key(&environment));
+    let by_default = unpacked.is_none() || parts.packed.contains_key(&environment);
+    let with_environment = args.environment.choice().or(Some(by_default));
     let options = PackOptions { is_complete: true, with_environment };
-    let contents =
+    let mut contents =
         PackContents::of_proof(&evidence, &Signers::new(session, None)?, &parts, options)?;
-    read.extend(files_of(&contents).map(Path::to_owned));
     if !contents.manifest.omitted.is_empty() {
-        note_missing("the pack omits the environment variables");
+        note_missing("it omits the environment variables");
     }
-
     let title = stem.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let mut packed = Packed { title, ..Packed::default() };
+    let packed = embed_result(&mut contents, &proof, title)?;
+    finish(contents, packed)
+}
+
+fn embed_result(
+    contents: &mut PackContents,
+    proof: &AnyProof,
+    title: String,
+) -> anyhow::Result<Packed<'static>> {
     let is_split = matches!(proof, AnyProof::Split(_));
     let needed = contents.entries.values().filter(|it| is_split || it.role != PartRole::Program);
     let bytes: u64 = needed.map(|entry| entry.bytes).sum();
@@ -209,21 +251,13 @@ fn collect(
     );
     if is_split {
         // Only a manifest has the order of several inputs.
-        let bytes = contents.write(Cursor::new(Vec::new()))?.into_inner();
-        packed.files.push(plain(&format!("{}.proof.zip", packed.title), bytes));
-        return Ok(packed);
+        return embed_pack(contents, title);
     }
-    let mut entries: Vec<_> = contents.entries.iter().collect();
-    let order = [PartRole::Signature, PartRole::Output, PartRole::Input, PartRole::Program];
-    entries.sort_by_key(|(_, it)| (order.iter().position(|role| *role == it.role), it.bytes));
-    for (name, entry) in entries {
-        embed(&mut packed, name.split_once('/').map_or(name, |(_, name)| name), entry)?;
-    }
-    if let AnyProof::Job(file) = &proof {
+    let mut packed = contents.for_page(title, PACKED_BYTES_MAX)?;
+    if let AnyProof::Job(file) = proof {
         // The user's file may be JSON in any encoding.
-        packed.files[0] = plain(&format!("{}.proof", packed.title), file.to_bytes());
+        packed.files[0] = PackedFile::plain(format!("{}.proof", packed.title), file.to_bytes());
     }
-    contents.missing.iter().for_each(|why| note_missing(why));
     Ok(packed)
 }
 
@@ -239,15 +273,12 @@ fn session_contents<'a>(
     if contents.omit_programs_above(RUNTIME_BYTES_MAX) {
         note_missing("`node verify` also needs your runtime, which `node proof pack` includes");
     }
-    for part in &contents.uncovered {
-        print_error("note", &format_args!("left out: {}", part.detail));
-    }
     Ok(contents)
 }
 
 /// Embeds the whole pack, because a proof signs a cell's code only with its files and variables.
-fn embed_session(contents: &PackContents) -> anyhow::Result<Packed<'static>> {
-    let smaller = "`node proof show --ipynb` writes only the cells, without proofs";
+fn embed_session(contents: &PackContents, title: String) -> anyhow::Result<Packed<'static>> {
+    let smaller = "--shown-only writes only the cells, without proofs";
     let bytes: u64 = contents.entries.values().map(|entry| entry.bytes).sum();
     ensure!(
         bytes <= PACKED_BYTES_MAX,
@@ -255,43 +286,17 @@ fn embed_session(contents: &PackContents) -> anyhow::Result<Packed<'static>> {
         HumanBytes(bytes),
         HumanBytes(PACKED_BYTES_MAX)
     );
-    let pack = contents.write(Cursor::new(Vec::new()))?.into_inner();
-    print_error("note", &"the page has every file and variable of the steps, also those not shown");
-    if pack.len() as u64 > MAILED_BYTES_MAX {
+    let packed = embed_pack(contents, title)?;
+    if packed.files[0].bytes.len() as u64 > MAILED_BYTES_MAX {
         print_error("note", &format_args!("the page may be too large for a mail; {smaller}"));
     }
-    let title = contents.manifest.proof.rsplit('/').next().unwrap_or_default().to_owned();
-    let files = vec![plain(&format!("{title}.proof.zip"), pack)];
+    Ok(packed)
+}
+
+fn embed_pack(contents: &PackContents, title: String) -> anyhow::Result<Packed<'static>> {
+    let pack = contents.write(Cursor::new(Vec::new()))?.into_inner();
+    let files = vec![PackedFile::plain(format!("{title}.proof.zip"), pack)];
     Ok(Packed { title, files, ..Packed::default() })
-}
-
-fn embed(packed: &mut Packed, name: &str, entry: &PackEntry) -> anyhow::Result<()> {
-    let used: u64 = packed.files.iter().map(|file| file.bytes.len() as u64).sum();
-    // A source and its conversion often have the same name.
-    let is_taken = packed.files.iter().any(|file| file.name == name);
-    let name = if is_taken { format!("source-{name}") } else { name.to_owned() };
-    match &entry.content {
-        _ if used + entry.bytes > PACKED_BYTES_MAX => {
-            note_missing(&format!("`{name}` is too long"))
-        }
-        EntryContent::Directory => {}
-        EntryContent::Arguments(text) => packed.args = text.bytes().to_vec(),
-        EntryContent::Environment(text) => packed.environment = text.bytes().to_vec(),
-        EntryContent::Asset(asset) => packed.files.push(plain(&name, asset.bytes().to_vec())),
-        EntryContent::Module(wasm) => {
-            packed.files.push(PackedFile { name, ..PackedFile::of_module(wasm.bytes()) });
-        }
-        EntryContent::File(path) => {
-            let bytes = files::read_up_to(path, PACKED_BYTES_MAX)
-                .with_context(|| format!("cannot take `{}` into the page", path.display()))?;
-            packed.files.push(plain(&name, bytes));
-        }
-    }
-    Ok(())
-}
-
-fn plain(name: &str, bytes: Vec<u8>) -> PackedFile<'static> {
-    PackedFile { name: name.to_owned(), bytes: bytes.into(), is_gzip: false }
 }
 
 fn note_missing(why: &str) {

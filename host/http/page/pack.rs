@@ -1,4 +1,4 @@
-//! The route for the pack of a run. It adds videos, split jobs, runtimes and models.
+//! The routes for the pack and the page of a run. They add videos, split jobs, runtimes and models.
 
 use axum::extract::{Path, Request, State};
 use axum::response::Response;
@@ -16,7 +16,7 @@ use crate::interface::query;
 use crate::interface::response::ContentLocation;
 use crate::job::{ASSETS_BYTES_MAX, ASSETS_MAX, Tenant};
 use crate::media::VideoProof;
-use crate::proof::{Blob, Job};
+use crate::proof::{Blob, Job, SliceProof};
 use crate::runs::TaskFile;
 use crate::slices::routes::slices::upload::{FormAsset, receive_asset};
 use crate::split::SplitProof;
@@ -42,18 +42,41 @@ pub async fn pack(
     Path(id): Path<String>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
+    let request = receive(&state, &scope, request).await?;
+    scope.read(state, move |state, scope| respond(state, scope, &id, request)).await
+}
+
+/// `GET /runs/{id}/page`. The browser adds the files that the node does not keep.
+pub async fn page(
+    State(state): State<AppState>,
+    scope: RunScope,
+    Path(id): Path<String>,
+    request: Request,
+) -> Result<Response, HttpProblem> {
+    let request = receive(&state, &scope, request).await?;
+    let respond = move |state: &AppState, scope: &RunScope| {
+        let (pack, proof) = of_run(state, scope, &id, request)?;
+        pack.respond_with_page(&proof)
+    };
+    scope.read(state, respond).await
+}
+
+async fn receive(
+    state: &AppState,
+    scope: &RunScope,
+    request: Request,
+) -> Result<PackRequest, HttpProblem> {
     let caller = &scope.caller;
     let query = request.uri().query().unwrap_or_default();
     let PackQuery { with_env, .. } = query::parse(query, &PackQuery::into_params(|| None))?;
     let mut memory = state.pools.memory_of(&caller.tenant)?;
-    let files = receive_files(&state, &caller.tenant, request, &mut memory).await?;
+    let files = receive_files(state, &caller.tenant, request, &mut memory).await?;
     let has_environment = with_env == Some(true);
     if has_environment && !scope.is_own() {
         let detail = "only the run's own token gets its environment; leave out `with_env`";
         return Err(HttpProblem::new(403, "forbidden", detail));
     }
-    let request = PackRequest { files, has_environment, omissible: Vec::new(), memory };
-    scope.read(state, move |state, scope| respond(state, scope, &id, request)).await
+    Ok(PackRequest { files, has_environment, omissible: Vec::new(), memory })
 }
 
 async fn receive_files(
@@ -91,7 +114,6 @@ fn respond(
 ) -> Result<Response, HttpProblem> {
     let service = &state.slices;
     let tenant = &scope.tenant;
-    let failed = |error: anyhow::Error| HttpProblem::of_host("store", &error);
     if let Some(task) = service.runs.task(tenant, id)?
         && let Some(proof) = task.queue.open(tenant, &task.id, TaskFile::Proof)?
         && let Some(output) = task.queue.open(tenant, &task.id, TaskFile::Output)?
@@ -123,11 +145,25 @@ fn respond(
         pack.add_result(proof.bytes, Some(output.bytes))?;
         return pack.respond();
     }
-    let run = scope.readable_run(service, id)?;
-    request.omissible = stored_parts(state, run.proof(service, tenant)?.job()).map_err(failed)?;
-    let mut pack = RunPack::new(service, tenant, request);
-    pack.add_run(&run)?;
-    pack.respond()
+    of_run(state, scope, id, request)?.0.respond()
+}
+
+fn of_run<'a>(
+    state: &'a AppState,
+    scope: &'a RunScope,
+    id: &str,
+    mut request: PackRequest,
+) -> Result<(RunPack<'a>, SliceProof), HttpProblem> {
+    let run = scope.readable_run(&state.slices, id)?;
+    let proof = run.proof(&state.slices, &scope.tenant)?;
+    request.omissible = stored_parts(state, proof.job()).map_err(failed)?;
+    let mut pack = RunPack::new(&state.slices, &scope.tenant, request);
+    pack.add_run(&run, &proof)?;
+    Ok((pack, proof))
+}
+
+fn failed(error: anyhow::Error) -> HttpProblem {
+    HttpProblem::of_host("store", &error)
 }
 
 fn copy_of(state: &AppState, proof: &ContentLocation) -> anyhow::Result<NamedTempFile> {

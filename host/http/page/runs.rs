@@ -5,7 +5,7 @@ mod hours;
 mod list;
 mod output;
 mod proof;
-mod buyer;
+mod kept;
 pub mod sessions;
 mod run;
 mod active;
@@ -41,7 +41,6 @@ pub fn routes(state: &AppState, frame: PageFrame) -> Router<AppState> {
         .at("/page/output/{id}", get(card))
         .at("/runs/{id}/output", get(run_output))
         .at("/runs/{id}/proof", get(run_proof))
-        .at("/runs/{id}/page", get(run_for_buyer))
 }
 
 /// Returns the response to a request whose query is invalid.
@@ -85,15 +84,6 @@ async fn card(
 ) -> Result<Response, HttpProblem> {
     let card = scope.read(state, move |state, scope| output::card(&state.slices, scope, &id));
     Ok(respond(StatusCode::OK, card.await?))
-}
-
-/// `GET /runs/{id}/page`
-async fn run_for_buyer(
-    State(state): State<AppState>,
-    scope: RunScope,
-    Path(id): Path<String>,
-) -> Result<Response, HttpProblem> {
-    scope.read(state, move |state, scope| buyer::page(&state.slices, scope, &id)).await
 }
 
 #[derive(Deserialize)]

@@ -53,8 +53,12 @@ struct HtmlTag<'a> {
 
 /// Recognises a page by its first bytes.
 pub fn is_page(head: &str) -> bool {
-    head.contains("<!DOCTYPE html>") && head.contains("Check a proof</title>")
+    let has_title = |end: &str| head.contains(&format!("{end}</title>"));
+    head.contains("<!DOCTYPE html>") && (has_title("Check a proof") || has_title(STATIC_TITLE))
 }
+
+/// The end of the title of a page without proofs.
+pub const STATIC_TITLE: &str = "Shown without proofs";
 
 pub fn read_page(mut html: &str) -> PackResult<EmbeddedJob> {
     const EDITED: &str = "it is cut off, or has HTML that `node proof page` does not write";

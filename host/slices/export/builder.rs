@@ -1,9 +1,10 @@
-//! `PackBuilder`: collects the entries of a pack and writes them, for the command and the web UI.
+//! `PackBuilder`: all that leaves with a proof, as a pack or a page, by a command or the web UI.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io::{self, Read, Seek, Write};
 
-use super::{OmittedKind, OmittedPart, PackManifest, PackWriter};
+use super::{OmittedKind, OmittedPart, PackManifest, PackWriter, Packed, PackedFile};
+use crate::base::private_file::read_up_to;
 use crate::digest::Digest;
 use crate::job::Workload;
 use crate::proof::Job;
@@ -14,8 +15,13 @@ use compute_layout::{JobFile, JobFileRole};
 pub trait EntrySource {
     fn bytes(&self) -> u64;
 
-    /// Returns `None` for a directory.
-    fn open(&self) -> io::Result<Option<Box<dyn Read + '_>>>;
+    fn is_directory(&self) -> bool;
+
+    fn open(&self) -> io::Result<Box<dyn Read + '_>>;
+
+    fn read(&self) -> io::Result<Vec<u8>> {
+        read_up_to(self.open()?, self.bytes())
+    }
 }
 
 /// The result of the search for a file of a job.
@@ -37,6 +43,11 @@ pub struct PackBuilder<S> {
     pub entries: BTreeMap<String, S>,
     /// The reason for each file that is needed and not here.
     pub missing: Vec<String>,
+    /// The meaning of each entry whose name does not tell it.
+    pub labels: HashMap<String, String>,
+    with_environment: bool,
+    /// The entries with a module, arguments or an environment.
+    pub(super) roles: HashMap<String, JobFileRole<'static>>,
     /// The files of jobs that have been looked for.
     seen: HashSet<Digest>,
     /// The folded names in `job/`.
@@ -45,18 +56,22 @@ pub struct PackBuilder<S> {
 
 impl<S: EntrySource> PackBuilder<S> {
     /// `proof` is the entry of the proof.
-    pub fn new(proof: String) -> Self {
+    pub fn new(proof: String, with_environment: bool) -> Self {
         let version = PackManifest::VERSION;
         Self {
             manifest: PackManifest { version, proof, inputs: Vec::new(), omitted: Vec::new() },
             entries: BTreeMap::new(),
             missing: Vec::new(),
+            labels: HashMap::new(),
+            with_environment,
+            roles: HashMap::new(),
             seen: HashSet::from([Digest::of(b"")]),
             taken: HashSet::new(),
         }
     }
 
-    /// Returns the files of a job that `is_wanted` selects, each content once for all jobs.
+    /// Returns the files of a job that `is_wanted` selects and that may leave, each content once
+    /// for all jobs.
     pub fn new_files<'a>(
         &mut self,
         job: &'a Job,
@@ -68,6 +83,11 @@ impl<S: EntrySource> PackBuilder<S> {
             files.retain(|file| file.role != JobFileRole::Module);
         }
         files.retain(|file| is_wanted(file) && self.seen.insert(file.digest));
+        let secret = (!self.with_environment).then_some(job.world.environment);
+        for file in files.extract_if(.., |file| secret == Some(file.digest)) {
+            let (kind, source) = (OmittedKind::Environment, String::new());
+            self.add_job_file(file, JobFileSupply::Omitted { kind, source });
+        }
         files
     }
 
@@ -81,6 +101,9 @@ impl<S: EntrySource> PackBuilder<S> {
             JobFileSupply::Included { name, content } => {
                 let [plain, aside] = file.entries(&name);
                 let entry = if self.taken.insert(folded_name(&plain)) { plain } else { aside };
+                let roles = [JobFileRole::Module, JobFileRole::Arguments, JobFileRole::Environment];
+                let role = roles.into_iter().find(|role| *role == file.role);
+                self.roles.extend(role.map(|role| (entry.clone(), role)));
                 self.entries.insert(entry, content);
             }
             JobFileSupply::Omitted { kind, source } => {
@@ -104,12 +127,53 @@ impl<S: EntrySource> PackBuilder<S> {
         }
         let mut pack = PackWriter::new(destination, &self.manifest)?;
         for (name, source) in &self.entries {
-            let added = source.open().and_then(|content| match content {
-                Some(content) => pack.add_file(name, source.bytes(), content),
-                None => pack.add_directory(name),
-            });
-            added.map_err(|it| io::Error::new(it.kind(), format!("cannot add `{name}`: {it}")))?;
+            let added = match source.is_directory() {
+                true => pack.add_directory(name),
+                false => source.open().and_then(|it| pack.add_file(name, source.bytes(), it)),
+            };
+            added.map_err(of_entry(name))?;
         }
         pack.finish()
     }
+
+    /// Returns the entries of one proof as the files of a page. Those beyond `bytes_max` become
+    /// missing, the longest parts of the program first.
+    pub fn for_page(&mut self, title: String, bytes_max: u64) -> io::Result<Packed<'static>> {
+        let order = [&*self.manifest.proof, "result/", "input/", "job/"];
+        let rank = |name: &str| order.iter().position(|start| name.starts_with(start));
+        let files = self.entries.iter().filter(|(_, source)| !source.is_directory());
+        let mut files = Vec::from_iter(files.map(|(it, of)| (rank(it), of.bytes(), it.clone())));
+        files.sort();
+        let mut packed = Packed { title, ..Packed::default() };
+        let mut names = HashSet::new();
+        let mut room = bytes_max;
+        for (_, size, entry) in files {
+            let name = entry.split_once('/').map_or(&*entry, |(_, name)| name).to_owned();
+            if size > room {
+                self.entries.remove(&entry);
+                self.missing.push(format!("`{name}` is too long"));
+                continue;
+            }
+            // A source and its conversion often have the same name.
+            let name = if names.insert(name.clone()) { name } else { format!("source-{name}") };
+            let bytes = self.entries[&entry].read().map_err(of_entry(&entry))?;
+            match self.roles.get(&entry) {
+                Some(JobFileRole::Arguments) => packed.args = bytes,
+                Some(JobFileRole::Environment) => packed.environment = bytes,
+                role => {
+                    let file = match role {
+                        Some(_) => PackedFile { name, ..PackedFile::of_module(&bytes) },
+                        None => PackedFile::plain(name, bytes),
+                    };
+                    room = room.saturating_sub(file.bytes.len() as u64);
+                    packed.files.push(file);
+                }
+            }
+        }
+        Ok(packed)
+    }
+}
+
+fn of_entry(name: &str) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("cannot add `{name}`: {error}"))
 }

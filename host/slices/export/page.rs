@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 use data_encoding::BASE64;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use maud::{PreEscaped, html};
+use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use crate::digest::Digest;
@@ -17,6 +17,7 @@ use crate::job::built_in;
 use crate::modules::{ProofParts, StoredModules};
 use crate::proof::Job;
 pub use compute_built_in::VERIFIER_GZIP as CHECKER;
+use compute_layout::pack::STATIC_TITLE;
 
 /// Most bytes of the files in a page. Browsers have a limit on the length of a text, which is
 /// 512 MiB in Chromium, and base64 adds a third. `python-data@3` has 306 MiB.
@@ -44,8 +45,16 @@ pub struct PackedFile<'a> {
 }
 
 impl PackedFile<'_> {
+    #[doc(hidden)]
+    pub fn plain(name: String, bytes: Vec<u8>) -> Self {
+        Self { name, bytes: bytes.into(), is_gzip: false }
+    }
+
     /// Returns a module, which the page runs again.
     pub fn of_module(wasm: &[u8]) -> Self {
+        if let Some(module) = built_in(&Digest::of(wasm)) {
+            return Self::compressed(MODULE_NAME, module.gzip());
+        }
         let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
         let written = encoder.write_all(wasm).and_then(|()| encoder.finish());
         Self::compressed(MODULE_NAME, written.expect("writing to a Vec cannot fail"))
@@ -151,6 +160,35 @@ pub fn page() -> &'static str {
         parts.iter().fold(page, |page, (place, part)| page.replacen(place, part, 1))
     });
     &PAGE
+}
+
+/// Returns a page that only shows `body`: it has no proof, no file and no script.
+pub fn static_page(title: &str, body: &Markup) -> String {
+    let policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:";
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="color-scheme" content="light dark";
+                meta http-equiv="Content-Security-Policy" content=(policy);
+                title { (title) " – " (STATIC_TITLE) }
+                style { (PreEscaped(STYLE)) }
+            }
+            body {
+                header { h1 { (title) } }
+                main {
+                    p .panel {
+                        "This page has only what it shows, so it cannot be rerun, and proves \
+                        nothing. To verify it, ask its sender for a pack."
+                    }
+                    (body)
+                }
+            }
+        }
+    };
+    page.into_string()
 }
 
 impl Packed<'_> {

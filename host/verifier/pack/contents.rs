@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
-use std::ops::Deref;
+use std::ops::{Deref, DerefMut};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -43,10 +43,7 @@ pub struct PackEntry {
 pub enum EntryContent {
     File(PathBuf),
     Directory,
-    Module(Asset),
-    Arguments(Asset),
-    Environment(Asset),
-    Asset(Asset),
+    OfJob(Asset),
 }
 
 pub struct PackContents<'a> {
@@ -63,7 +60,8 @@ impl<'a> PackContents<'a> {
     fn new(proof: &Path, parts: &'a JobParts, options: PackOptions) -> anyhow::Result<Self> {
         // `.` has no name.
         let named = if proof.is_dir() { &proof.canonicalize()? } else { proof };
-        let pack = PackBuilder::new(format!("result/{}", name_of(named)));
+        let with_environment = options.with_environment != Some(false);
+        let pack = PackBuilder::new(format!("result/{}", name_of(named)), with_environment);
         Ok(Self { pack, uncovered: Vec::new(), has_loose_outputs: false, parts, options })
     }
 
@@ -234,11 +232,11 @@ impl<'a> PackContents<'a> {
         let omit = |kind, source: &str| JobFileSupply::Omitted { kind, source: source.to_owned() };
         Ok(match file.role {
             JobFileRole::Environment => {
-                let is_included = self.options.with_environment.context(
+                self.options.with_environment.context(
                     "the job has environment variables, which may be secrets; add --with-env to \
                     include them, or --without-env if the recipient will name them by --env",
                 )?;
-                (!is_included).then(|| omit(OmittedKind::Environment, ""))
+                None
             }
             _ if self.options.is_complete => None,
             JobFileRole::Arguments => None,
@@ -269,31 +267,28 @@ impl<'a> PackContents<'a> {
     ) -> Result<JobFileSupply<PackEntry>, Verdict> {
         let (parts, job) = (self.parts, claimed.proof.job());
         let mut name = file.name();
-        let entry = |content: fn(Asset) -> EntryContent, found: Asset| {
-            let bytes = found.bytes().len() as u64;
-            PackEntry { role: PartRole::Program, bytes, content: content(found) }
-        };
-        let content = match file.role {
+        let found = match file.role {
             JobFileRole::Module => {
                 name = JobFile::module_name(parts.program_name(job));
-                entry(EntryContent::Module, Asset::new(parts.module(&job.module)?))
+                Asset::new(parts.module(&job.module)?)
             }
-            JobFileRole::Arguments => {
-                entry(EntryContent::Arguments, Asset::new(parts.args(evidence, claimed)?))
-            }
+            JobFileRole::Arguments => Asset::new(parts.args(evidence, claimed)?),
             JobFileRole::Environment => {
                 let found = Asset::new(parts.world(evidence, job).environment);
                 if found.digest() != file.digest {
                     let why = "the job's environment is not here; name its variables by --env";
                     return Err(Verdict::NotComparable(why.into()));
                 }
-                entry(EntryContent::Environment, found)
+                found
             }
             JobFileRole::Asset { name, .. } => {
                 let found = parts.find(evidence, &file.digest);
-                entry(EntryContent::Asset, found.ok_or_else(|| parts.missing_asset(job, name))?)
+                found.ok_or_else(|| parts.missing_asset(job, name))?
             }
         };
+        let bytes = found.bytes().len() as u64;
+        let content =
+            PackEntry { role: PartRole::Program, bytes, content: EntryContent::OfJob(found) };
         Ok(JobFileSupply::Included { name, content })
     }
 
@@ -322,19 +317,26 @@ impl Deref for PackContents<'_> {
     }
 }
 
+impl DerefMut for PackContents<'_> {
+    fn deref_mut(&mut self) -> &mut Self::Target {
+        &mut self.pack
+    }
+}
+
 impl EntrySource for PackEntry {
     fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    fn open(&self) -> io::Result<Option<Box<dyn Read + '_>>> {
+    fn is_directory(&self) -> bool {
+        matches!(self.content, EntryContent::Directory)
+    }
+
+    fn open(&self) -> io::Result<Box<dyn Read + '_>> {
         Ok(match &self.content {
-            EntryContent::Directory => None,
-            EntryContent::File(path) => Some(Box::new(File::open(path)?)),
-            EntryContent::Module(part)
-            | EntryContent::Arguments(part)
-            | EntryContent::Environment(part)
-            | EntryContent::Asset(part) => Some(Box::new(&part.bytes()[..])),
+            EntryContent::Directory => Box::new(io::empty()),
+            EntryContent::File(path) => Box::new(File::open(path)?),
+            EntryContent::OfJob(part) => Box::new(&part.bytes()[..]),
         })
     }
 }

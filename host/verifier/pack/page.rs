@@ -14,7 +14,7 @@ use crate::outputs::is_tree;
 use compute_base::digest::Digest;
 use compute_base::private_file::read_shared;
 use compute_base::text;
-use compute_layout::pack::{EmbeddedFile, read_page};
+use compute_layout::pack::{EmbeddedFile, STATIC_TITLE, read_page};
 use compute_slices::export::PACKED_BYTES_MAX;
 
 /// Longest page, and most bytes of its files after decompression.
@@ -24,6 +24,10 @@ impl UnpackedFiles {
     /// Extracts a page, and adds the parts of its job to `parts`.
     pub(super) fn read_page(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
         let html = String::from_utf8(text::plain(read_shared(path, PAGE_BYTES_MAX)?))?;
+        ensure!(
+            !html.contains(&format!("{STATIC_TITLE}</title>")),
+            "it has only what it shows, so it cannot be rerun; ask its sender for a pack"
+        );
         let job = read_page(&html)?;
         for (name, text) in [("job/arguments", job.args), ("job/environment", job.environment)] {
             // The pack in a page has files of these names.

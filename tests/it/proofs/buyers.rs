@@ -191,3 +191,29 @@ fn a_conversion_removes_the_proof_of_a_replaced_file() {
     here.node(["convert", "lake.jpg", "--to=png 12", "--to=webp 8", "--proof", "--out=."]).output();
     assert!(here.path("lake.proof").exists() && !here.path("lake.png.proof").exists());
 }
+
+#[test]
+fn a_page_lists_what_a_pack_lists() {
+    let here = Workplace::new();
+    here.file("a.txt", "two words");
+    here.file("copy.wat", fixtures::COPY);
+    here.run("module add copy.wat --name copy").output();
+    let id = &here.run("run copy a.txt --env SALT=pepper --out . --json").json()[0]["slice_id"];
+    let node = TestNode::start_in(&here);
+    for (option, is_included) in [("--with-env", true), ("--without-env", false), ("", true)] {
+        let page = here.run(format!("proof page a.txt.proof sent.html {option}").trim());
+        assert_eq!(page.stderr.contains("variables `SALT`"), option.is_empty(), "{page:?}");
+        assert_eq!(page.stdout.contains("job/environment (SALT)"), is_included);
+        let html = fs::read_to_string(here.path("sent.html")).unwrap();
+        assert_eq!(html.contains("=pepper"), is_included);
+        if !option.is_empty() {
+            let pack = here.run(&format!("proof pack a.txt.proof a.txt {option}")).output();
+            assert!(pack.lines().rev().skip(1).eq(page.stdout.lines().rev().skip(1)), "{pack}");
+        }
+    }
+    for (query, is_included) in [("", false), ("?with_env=true", true)] {
+        let page = node.get(&format!("/runs/{}/page{query}", id.as_str().unwrap()));
+        assert_eq!(page.text().contains("=pepper"), is_included);
+        assert_eq!(page.headers["pack-listing"].contains("SALT"), is_included);
+    }
+}

@@ -1,15 +1,18 @@
-//! A run as a pack, from what the node has kept and the files that the browser sends.
+//! A run as a pack or a page, from what the node has kept and the files that the browser sends.
 
 use std::fs::File;
 use std::io::{self, Read, Seek as _};
 use std::path::Path;
 
 use axum::body::Bytes;
-use axum::http::HeaderMap;
-use axum::response::Response;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY};
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::response::{Html, IntoResponse as _, Response};
 use flate2::read::GzDecoder;
 
-use super::buyer::{kept_module, kept_text, media_name};
+use super::kept::{kept_module, kept_text, media_name};
+use super::list::address;
+use super::proof::file_name;
 use crate::base::{private_file, program};
 use crate::digest::Digest;
 use crate::interface::disk::refused;
@@ -19,7 +22,7 @@ use crate::interface::response::{ContentLocation, ImmutableContent, with_reserva
 use crate::job::{Asset, Tenant};
 use crate::proof::{Blob, Job, SliceProof, likely_args};
 use crate::sandbox::{ArchiveContent, is_file_name, read_archive};
-use crate::slices::export::{EntrySource, JobFileSupply, OmittedKind, OmittedPart, PackBuilder};
+use crate::slices::export::{EntrySource, JobFileSupply, OmittedPart, PackBuilder};
 use crate::slices::routes::slices::output::EndedRun;
 use crate::slices::routes::slices::upload::FormAsset;
 use crate::slices::service::SliceService;
@@ -31,6 +34,13 @@ const HEAD_BYTES: usize = 16;
 
 /// Space for the headers of an entry, without its name.
 const HEADER_BYTES: u64 = 256;
+
+/// Limit on the files in a page that the node makes; `node proof page` takes more.
+const PAGE_BYTES_MAX: u64 = 64 << 20;
+
+/// The header with the percent-encoded list of the entries. nginx takes 4 KiB for all headers.
+const LISTING: HeaderName = HeaderName::from_static("pack-listing");
+const LISTING_BYTES_MAX: usize = 2 << 10;
 
 /// The caller's contribution to a pack.
 pub struct PackRequest {
@@ -52,15 +62,15 @@ pub struct RunPack<'a> {
 
 impl<'a> RunPack<'a> {
     pub fn new(service: &'a SliceService, tenant: &'a Tenant, request: PackRequest) -> Self {
-        Self { service, tenant, request, pack: PackBuilder::new(String::new()) }
+        let pack = PackBuilder::new(String::new(), request.has_environment);
+        Self { service, tenant, request, pack }
     }
 
     /// Adds the proof of a single job with all its files.
-    pub fn add_run(&mut self, run: &EndedRun) -> Result<(), HttpProblem> {
-        let proof = run.proof(self.service, self.tenant)?;
+    pub fn add_run(&mut self, run: &EndedRun, proof: &SliceProof) -> Result<(), HttpProblem> {
         self.add_input(proof.job().input)?;
         self.add_job(proof.job())?;
-        self.add_output(run, &proof)
+        self.add_output(run, proof)
     }
 
     /// Leaves out a part of a job that its proof contains.
@@ -152,11 +162,8 @@ impl<'a> RunPack<'a> {
         for file in self.pack.new_files(job, is_wanted) {
             let name = file.numbered_name();
             let omissible = self.request.omissible.iter().find(|it| it.blake3 == file.digest);
-            let is_secret = file.digest == job.world.environment && !self.request.has_environment;
             let supply = if let Some(OmittedPart { kind, source, .. }) = omissible.cloned() {
                 JobFileSupply::Omitted { kind, source }
-            } else if is_secret {
-                JobFileSupply::Omitted { kind: OmittedKind::Environment, source: String::new() }
             } else if let Some(bytes) = self.find_job_file(job, file)? {
                 let content = PackedContent(Some(ContentLocation::Memory(bytes)));
                 JobFileSupply::Included { name, content }
@@ -217,8 +224,35 @@ impl<'a> RunPack<'a> {
         let share = pools.spool.reserve(self.tenant, bytes)?;
         pools.reserve.check(bytes).map_err(|error| refused(&error))?;
         let file = private_file::temporary_in(&pools.directory, "pack-").map_err(of_disk)?;
+        let listing = [(LISTING, self.listing()?)];
         let pack = self.write(file.into_file()).map_err(of_disk)?;
-        Ok(with_reservation(pack.respond(&HeaderMap::new())?, share))
+        Ok(with_reservation((listing, pack.respond(&HeaderMap::new())?), share))
+    }
+
+    /// Returns the page, which may be incomplete.
+    pub fn respond_with_page(mut self, of: &SliceProof) -> Result<Response, HttpProblem> {
+        let packed = self.pack.for_page(file_name(of), PAGE_BYTES_MAX).map_err(of_disk)?;
+        let saved = format!("attachment; filename=\"{}.html\"", packed.title);
+        let headers = [
+            (CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox; frame-ancestors 'none'")),
+            (CONTENT_DISPOSITION, HeaderValue::try_from(saved)?),
+            (LISTING, self.listing()?),
+        ];
+        Ok((headers, Html(packed.page())).into_response())
+    }
+
+    fn listing(&self) -> Result<HeaderValue, HttpProblem> {
+        let lines = self.pack.listing().map_err(of_disk)?;
+        let mut text = String::new();
+        for (index, line) in lines.iter().enumerate() {
+            let line = address(if index > 0 { ", " } else { "" }, line.trim());
+            if text.len() + line.len() > LISTING_BYTES_MAX {
+                text += &format!(" and {} more", lines.len() - index);
+                break;
+            }
+            text += &line;
+        }
+        Ok(text.try_into()?)
     }
 
     fn write(self, file: File) -> io::Result<ImmutableContent> {
@@ -238,14 +272,18 @@ impl EntrySource for PackedContent {
         self.0.as_ref().map_or(0, ContentLocation::size)
     }
 
-    fn open(&self) -> io::Result<Option<Box<dyn Read + '_>>> {
+    fn is_directory(&self) -> bool {
+        self.0.is_none()
+    }
+
+    fn open(&self) -> io::Result<Box<dyn Read + '_>> {
         Ok(match &self.0 {
-            None => None,
-            Some(ContentLocation::Memory(all)) => Some(Box::new(&all[..])),
+            None => Box::new(io::empty()),
+            Some(ContentLocation::Memory(all)) => Box::new(&all[..]),
             Some(ContentLocation::File { file, bytes }) => {
                 let mut file: &File = file;
                 file.rewind()?;
-                Some(Box::new(file.take(*bytes)))
+                Box::new(file.take(*bytes))
             }
         })
     }

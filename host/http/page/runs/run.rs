@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::buyer::kept_text;
+use super::kept::kept_text;
 use super::list::{self, address};
 use super::output::{LoadedOutput, absence};
 use super::proof;
@@ -210,7 +210,7 @@ fn verification(scope: &RunScope, run: &RunSummary, proof: &SliceProof) -> Marku
                 @if scope.is_own() && proof.job().world.environment != Digest::of(b"") {
                     label .check {
                         input #with-env type="checkbox";
-                        "Put the environment variables into the pack"
+                        "Put the environment variables into the pack or the page"
                     }
                 }
             }

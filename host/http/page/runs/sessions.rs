@@ -273,8 +273,8 @@ impl NotebookSource for ShownSession<'_> {
         Ok(self.session.journal.file(path)?.map(Cow::Owned))
     }
 
-    fn address(&self, step: u64, content: &[u8]) -> String {
-        self.url("../", &format!("/files/{step}-{}", Digest::of(content)))
+    fn address(&self, step: u64, content: &[u8]) -> Option<String> {
+        Some(self.url("../", &format!("/files/{step}-{}", Digest::of(content))))
     }
 
     fn is_trusted(&self) -> bool {

@@ -31,7 +31,17 @@ export async function savePack(path, files, name) {
     form.append('file', file);
   }
   const response = await request(path, { method: 'POST', body: files.length > 0 ? form : null });
-  return save(await response.blob(), `${name}.proof.zip`);
+  return `${save(await response.blob(), `${name}.proof.zip`)} ${listingOf(response)}`;
+}
+
+/**
+ * Says what a pack or a page has.
+ * @param {Response} response
+ * @param {File[]} added
+ */
+export function listingOf(response, added = []) {
+  const listed = decodeURIComponent(response.headers.get('pack-listing') ?? '');
+  return `It has: ${[...added.map((file) => file.name), listed].join(', ')}.`;
 }
 
 /**

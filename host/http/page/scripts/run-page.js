@@ -1,6 +1,6 @@
 // The buttons on the page of a run.
 
-import { download, savePack } from './cards.js';
+import { download, listingOf, savePack } from './cards.js';
 import { actions, at, byId, element, nodesOf, request, save } from './script.js';
 import { verifyBadge } from './verify.js';
 
@@ -51,30 +51,33 @@ function originals() {
   return [...files, ...filesOf('other-files')];
 }
 
+/**
+ * Asks for the environment variables if the page has the element `choice`.
+ * @param {string} path
+ */
+function withEnvironment(path, choice = '#with-env:checked') {
+  const isChosen = document.querySelector(choice) !== null;
+  return `${path}${path.includes('?') ? '&' : '?'}with_env=${isChosen}`;
+}
+
 actions.verify = ({ verify: path }) => {
   const files = originals();
   const badge = byId('trust');
   return verifyBadge(
     badge,
-    async () => [await download(path, 'run.html'), ...files],
+    async () => [await download(withEnvironment(path, '#with-env'), 'run.html'), ...files],
     async () => badge.dataset.claim,
   );
 };
 
-actions.pack = ({ pack: path, name }) => {
-  const hasEnvironment = document.querySelector('#with-env:checked') !== null;
-  return savePack(
-    `${path}${path.includes('?') ? '&' : '?'}with_env=${hasEnvironment}`,
-    originals(),
-    name,
-  );
-};
+actions.pack = ({ pack: path, name }) => savePack(withEnvironment(path), originals(), name);
 
 // Saves a page for a buyer, to which the node has added all that it has.
 // The chosen files are added here.
 actions.page = async ({ page: path, file }) => {
   const files = originals();
-  const [before, ...after] = (await (await request(path)).text()).split('<!-- original -->');
+  const response = await request(withEnvironment(path));
+  const [before, ...after] = (await response.text()).split('<!-- original -->');
   for (const original of files) {
     const reader = new FileReader();
     await new Promise((onload, onerror) =>
@@ -84,5 +87,6 @@ actions.page = async ({ page: path, file }) => {
     part.dataset.name = original.name;
     after.unshift(part.outerHTML);
   }
-  return save(new Blob([before, ...after], { type: 'text/html' }), file);
+  const saved = save(new Blob([before, ...after], { type: 'text/html' }), file);
+  return `${saved} ${listingOf(response, files)}`;
 };
