@@ -5,11 +5,13 @@
 //! 3. The caller commits; a step does so by its proof.
 //! 4. `complete` renames and removes. After a kill, `recover` repeats that, or discards the plan.
 
+mod access;
 mod plan;
 mod modes;
 mod open_files;
 mod refusal;
 mod check;
+mod unkept;
 mod apply;
 mod restore;
 #[cfg(test)]
@@ -19,9 +21,11 @@ use std::fs;
 
 use anyhow::Context as _;
 
+use self::access::FileAccess;
 use self::apply::kill_point;
 use self::plan::{NewContents, PlanPurpose, WritePlan};
 pub use self::refusal::WriteRefusal;
+use self::refusal::first_of;
 pub use self::restore::{RestoreReport, RestoredFile, restore_files};
 use crate::journal::{CHANGES, Journal};
 use crate::listing::FileListing;
@@ -51,7 +55,9 @@ impl Workspace {
         let contents = NewContents::of(step.output);
         let mut plan = WritePlan::of_step(step.number, step.head, step.output);
         self.choose_modes(&mut plan, &step.head.files, &contents);
-        let prepared = match check::check_driver_notes(&plan, step.output.stdout) {
+        let mut notes = unkept::notes_on_unkept(step.output);
+        notes.extend(self.spare_directories(&mut plan, step.listing));
+        let prepared = match self.check_unkept(&plan, step.head, step.output) {
             Ok(()) => self.prepare(&mut plan, step.listing, &contents),
             Err(refusal) => Err(refusal.with(self.check(&plan, step.listing).err())),
         };
@@ -66,7 +72,8 @@ impl Workspace {
             }
             return Err(error).context("cannot flush the journal; call again");
         }
-        let mut notes = self.complete(&mut plan, &contents)?;
+        notes.extend(self.complete(&mut plan, &contents)?);
+        notes.extend(self.note_on_access(&plan));
         // The sandbox accepts the call, and its output has no trace of it.
         if step.head.code.contains("chmod(") {
             notes.push("`chmod` has no effect on the user's files; ask the user for it".into());
@@ -166,6 +173,18 @@ impl Workspace {
             notes.insert(0, format!("step {last} was interrupted; {written}"));
         }
         Ok(notes)
+    }
+
+    fn note_on_access(&self, plan: &WritePlan) -> Option<String> {
+        let holders = |it: &FileAccess| (it.user, it.group, it.acls.len());
+        let written = plan.changes.iter().filter(|(_, change)| change.after.is_some());
+        let changed = written.filter_map(|(path, change)| {
+            let wanted = holders(change.access.as_ref()?);
+            (holders(&self.access_of(path)?) != wanted).then(|| path.clone())
+        });
+        let paths = Vec::from_iter(changed);
+        let note = "others may have lost access, because the owner, group or ACL cannot be kept";
+        (!paths.is_empty()).then(|| format!("Tell the user: {note} for {}.", first_of(&paths)))
     }
 
     fn notes_on(&self, plan: &WritePlan, number: u64, contents: &NewContents<'_>) -> Vec<String> {

@@ -114,7 +114,9 @@ print(sorted(os.listdir()))
 open('mine.txt', 'r+').write('F'); os.remove('gone.txt'); os.makedirs('empty/below')"""
     plant = "\nos.mkdir('link')\nfor name in 'link/planted', '.env', '../planted': open(name, 'w').write('x')"
     text, _ = await run(client, code + plant, fails=True)
-    assert "is a link" in text and "`.env`" in text and (work / "mine.txt").read_text() == "former", text
+    assert "is a link" in text and (work / "mine.txt").read_text() == "former", text
+    text, _ = await run(client, "open('.env', 'w').write('x')")
+    assert "not kept" in text and "`.env`" in text, text
     text, _ = await run(client, code)
     assert text.startswith("['gone.txt', 'mine.txt']") and (work / "mine.txt").read_text() == "Former", text
     assert not list(node.work.rglob("planted")) and (work / ".env").read_text() == "secret"

@@ -1,16 +1,15 @@
 //! Staging and applying a plan. Applying is idempotent, and spares each later change.
 
 use std::collections::BTreeSet;
-use std::fs::{self, DirBuilder, File, Permissions};
-use std::io::{self, Seek as _};
-use std::os::unix::fs::{
-    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, fchown,
-};
-use std::path::PathBuf;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Read as _, Seek as _};
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, bail, ensure};
 
+use super::access::FileAccess;
 use super::check::check_former;
 use super::open_files::OpenInodes;
 use super::plan::{
@@ -177,7 +176,7 @@ impl Workspace {
 
     fn make_directory(&self, path: &str, change: &PathChange) -> anyhow::Result<bool> {
         let target = self.resolve(path)?;
-        let mode = change.access.map_or(0o777, |it| it.mode) & !change.withheld;
+        let mode = change.access.as_ref().map_or(0o777, FileAccess::plain_mode) & !change.withheld;
         DirBuilder::new().recursive(true).mode(mode).create(&target)?;
         kill_point();
         // A new directory that has entries is complete already, or is the user's.
@@ -212,7 +211,15 @@ impl Workspace {
             }
         };
         let staged = self.staged_path(&name)?;
-        let Err(why) = place.and_then(|it| Ok(fs::rename(&staged, it)?)) else { return Ok(true) };
+        let install = |target: PathBuf| {
+            let is_followed = self.is_users && !change.is_destination && open.has(&target);
+            let is_appended = is_followed && append(&staged, &target, change)?;
+            if is_appended { Ok(()) } else { Ok(fs::rename(&staged, target)?) }
+        };
+        let Err(why) = place.and_then(install) else { return Ok(true) };
+        if self.digest(path) == change.after {
+            return Ok(fs::remove_file(staged).map(|()| false)?);
+        }
         let stem = name_of(path).trim_start_matches('.');
         let stem = &stem[..stem.floor_char_boundary(STEM_BYTES_MAX)];
         let beside = format!("{}{stem}.conflict-{:016x}", name.directory, name.id);
@@ -227,18 +234,21 @@ fn set_attributes(file: &File, change: &PathChange) -> io::Result<()> {
         // Only the owner may set a time.
         let _ = file.set_modified(time);
     }
-    let Some(access) = change.access else { return Ok(()) };
-    let found = file.metadata()?;
-    // A content from a guest never becomes set-user-ID or set-group-ID.
-    let mut mode = access.mode & !change.withheld & if found.is_dir() { 0o3777 } else { 0o777 };
-    // Only root may give a file away.
-    let _ = fchown(file, Some(access.user), None);
-    if found.gid() != access.group && fchown(file, None, Some(access.group)).is_err() {
-        // Another group gets no more than everybody.
-        mode &= !0o070 | mode << 3;
+    change.access.iter().try_for_each(|access| access.give_to(file, change.withheld))
+}
+
+/// Extends `target` in place if `staged` begins with its content, so that a reader such as `tail
+/// -f` sees the rest. Returns whether it has.
+fn append(staged: &Path, target: &Path, change: &PathChange) -> io::Result<bool> {
+    let mut new = File::open(staged)?;
+    let former_bytes = target.metadata()?.len();
+    if Some(digest_of(&mut (&new).take(former_bytes))?) != change.before {
+        return Ok(false);
     }
-    if found.mode() & 0o7777 != mode {
-        file.set_permissions(Permissions::from_mode(mode))?;
-    }
-    Ok(())
+    let mut file = File::options().append(true).open(target)?;
+    io::copy(&mut new, &mut file).inspect_err(|_| drop(file.set_len(former_bytes)))?;
+    set_attributes(&file, change)?;
+    file.sync_all()?;
+    kill_point();
+    fs::remove_file(staged).map(|()| true)
 }

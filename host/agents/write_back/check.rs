@@ -9,7 +9,7 @@ use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, stat
 
 use super::open_files::OpenInodes;
 use super::plan::{PathChange, WritePlan, as_other_kind, parent_of};
-use super::refusal::WriteRefusal;
+use super::refusal::{WriteRefusal, first_of};
 use crate::listing::FileListing;
 use crate::workspace::Workspace;
 
@@ -24,8 +24,8 @@ const SQLITE_SUFFIXES: [&str; 4] = ["-wal", "-shm", "-journal", ""];
 const CHANGED: &str = "the user or another program changed it during this call; try again";
 const UNSEEN: &str = "the user has a file or directory of this name, which is not in the sandbox; \
     use another name";
-const IN_USE: &str = "in use by another program, which has it open or locked; close that program, \
-    or work on a copy";
+const IN_USE: &str = "in use by another program, which has it locked, mapped or open for writing; \
+    close that program, or work on a copy";
 const DATABASE_IN_USE: &str = "part of a database that is in use by another program; to query it, \
     copy it and its `-wal` file to /tmp and open the copy; to change it, close that program";
 
@@ -55,6 +55,30 @@ impl Workspace {
                 plan.changes.remove(&path);
             }
         }
+    }
+
+    /// Keeps each removed directory that is not empty or is in use, unless a file needs its name.
+    /// Returns a note on them.
+    pub(super) fn spare_directories(
+        &self,
+        plan: &mut WritePlan,
+        listing: &FileListing,
+    ) -> Option<String> {
+        let open = OpenInodes::default();
+        let removed = plan.changes.keys().filter(|it| it.ends_with('/') && plan.removes(it));
+        let mut spared = Vec::new();
+        for path in Vec::from_iter(removed.rev().cloned()) {
+            let is_needed = self.is_emptied(&path, plan).is_ok_and(|is_emptied| !is_emptied)
+                || self.is_users && open.has(&self.directory.join(&path));
+            if is_needed && !plan.creates(&as_other_kind(&path)) && listing.forbids(&path).is_none()
+            {
+                plan.changes.remove(&path);
+                spared.push(path);
+            }
+        }
+        let why = "a directory stays if a program uses it, or if it has other entries, such as \
+            hidden files or links";
+        (!spared.is_empty()).then(|| format!("not removed: {}; {why}", first_of(&spared)))
     }
 
     fn check_change(
@@ -109,7 +133,7 @@ impl Workspace {
     }
 
     /// Returns whether a plan removes each entry of a directory.
-    pub(super) fn is_emptied(&self, path: &str, plan: &WritePlan) -> anyhow::Result<bool> {
+    fn is_emptied(&self, path: &str, plan: &WritePlan) -> anyhow::Result<bool> {
         for entry in fs::read_dir(self.resolve(path)?)? {
             let Ok(name) = entry?.file_name().into_string() else { return Ok(false) };
             if !plan.removes(&format!("{path}{name}")) && !plan.removes(&format!("{path}{name}/")) {
@@ -127,13 +151,13 @@ impl Workspace {
         for part in SQLITE_SUFFIXES.map(|suffix| format!("{database}{suffix}")) {
             let place = self.directory.join(&part);
             let cause = if part == path && path == database { IN_USE } else { DATABASE_IN_USE };
-            ensure!(!((part == path || place.is_file()) && open.has(&place)), cause);
+            ensure!(!((part == path || place.is_file()) && open.protects(&place)), cause);
         }
         Ok(())
     }
 }
 
-fn database_of(path: &str) -> &str {
+pub fn database_of(path: &str) -> &str {
     SQLITE_SUFFIXES.iter().find_map(|it| path.strip_suffix(it)).unwrap_or(path)
 }
 
@@ -162,31 +186,4 @@ fn is_writable(path: &Path) -> bool {
 fn has_attribute(path: &Path, attribute: StatxAttributes) -> bool {
     let found = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
     found.is_ok_and(|it| it.stx_attributes.contains(attribute))
-}
-
-/// Refuses removals that may be half of a move. The driver drops links, and files outside the
-/// directory, and tells that only in its text.
-pub fn check_driver_notes(plan: &WritePlan, stdout: &[u8]) -> Result<(), WriteRefusal> {
-    let mut refusal = WriteRefusal::default();
-    if plan.changes.values().all(|it| it.after.is_some()) {
-        return Ok(());
-    }
-    let text = String::from_utf8_lossy(stdout);
-    for note in text.split("[the link `").skip(1) {
-        if let Some((path, _)) = note.split_once("` is not kept]") {
-            refusal.add(path, "a link cannot be kept, and the call removes files; make a copy");
-        }
-    }
-    if text.contains("[not kept, because only files in the working directory are: ") {
-        let cause = "may have moved out of the working directory, where it would be lost; move it \
-            within that directory, or remove it in a call that leaves no file elsewhere";
-        for (path, _) in plan.changed_files().filter(|(_, it)| it.after.is_none() && !it.is_source)
-        {
-            // SQLite removes its own files when it writes the database.
-            if plan.changes.get(database_of(path)).is_none_or(|it| it.after.is_none()) {
-                refusal.add(path, cause);
-            }
-        }
-    }
-    refusal.into_result()
 }

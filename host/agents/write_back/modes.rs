@@ -2,18 +2,23 @@
 //! inferred. Of several possible sources, a file gets only the permissions that all have.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
+use std::fs::File;
 use std::io::Read as _;
 
-use super::plan::{FileAccess, NewContents, PathChange, WritePlan, name_of, parents};
+use super::access::{FileAccess, SHARED_BITS};
+use super::plan::{NewContents, PathChange, WritePlan, name_of, parents};
 use crate::workspace::Workspace;
 use compute_base::digest::Digest;
+use compute_base::private_file::open_regular;
 use compute_view::session::StepFile;
 
-/// Permissions of the group and of others.
-pub const SHARED_BITS: u32 = 0o077;
-
 /// Bytes at the start of a file by which it is recognised after an edit.
-const PREFIX_BYTES: u64 = 64;
+const PREFIX_BYTES: usize = 64;
+
+/// Returns the starts that the source of an edited content can have had, the longest first.
+pub fn prefixes_of(content: &[u8]) -> impl Iterator<Item = &[u8]> {
+    (1..=content.len().min(PREFIX_BYTES)).rev().map(|end| &content[..end])
+}
 
 /// Evidence that a file is the source of another.
 #[derive(PartialEq, Eq, Hash)]
@@ -30,27 +35,36 @@ enum MoveClue<'a> {
 struct MoveSources<'a> {
     paths: Vec<&'a str>,
     access: Option<FileAccess>,
-    withheld: u32,
+    /// A source that is gone may have been private.
+    has_unknown: bool,
 }
 
 impl<'a> MoveSources<'a> {
     fn add(&mut self, path: &'a str, access: Option<FileAccess>) {
         self.paths.push(path);
-        // A source that is gone may have been private.
-        let mode = access.map_or(0o700, |it| it.mode);
-        self.access = self.access.or(access).map(|it| FileAccess { mode: it.mode & mode, ..it });
-        self.withheld |= !mode & SHARED_BITS;
+        self.has_unknown |= access.is_none();
+        let known = self.access.take().into_iter().chain(access);
+        self.access = known.reduce(|common, next| common.common_with(&next));
+    }
+
+    /// Returns the permissions that a file with this access must lack.
+    fn withheld_from(&self, other: Option<&FileAccess>) -> u32 {
+        match &self.access {
+            _ if self.has_unknown => SHARED_BITS,
+            Some(own) if other.is_some_and(|it| it.acls == own.acls) => !own.mode & SHARED_BITS,
+            own => own.as_ref().map_or(0, FileAccess::withheld),
+        }
     }
 
     fn pass_to(&self, change: &mut PathChange) {
-        change.access = self.access.or(change.access);
-        change.withheld = self.withheld;
+        change.access.take_if(|_| self.access.is_some());
+        self.suggest_to(change);
     }
 
     /// Does the same on weak evidence, which gives an existing file no new permission.
     fn suggest_to(&self, change: &mut PathChange) {
-        change.access = change.access.or(self.access);
-        change.withheld = self.withheld;
+        change.access = change.access.take().or_else(|| self.access.clone());
+        change.withheld = self.withheld_from(change.access.as_ref());
     }
 }
 
@@ -67,7 +81,7 @@ impl Workspace {
     ) {
         for (path, change) in plan.changes.iter_mut().filter(|(_, it)| it.before.is_some()) {
             change.former_access = self.access_of(path);
-            change.access = change.former_access;
+            change.access = change.former_access.clone();
         }
         let mut moves = follow_moves(plan, files);
         self.follow_edits(plan, contents, &mut moves);
@@ -75,18 +89,26 @@ impl Workspace {
         self.follow_directories(plan, files, &moves);
     }
 
-    fn access_of(&self, path: &str) -> Option<FileAccess> {
-        let found = self.metadata(path).filter(|it| it.is_dir() == path.ends_with('/'));
-        found.as_ref().map(FileAccess::of)
+    pub(super) fn access_of(&self, path: &str) -> Option<FileAccess> {
+        let place = self.resolve_directory(path).ok()?;
+        let file = match path.ends_with('/') {
+            true => File::open(place.join("")),
+            false => open_regular(&place),
+        };
+        FileAccess::of(&file.ok()?).ok()
+    }
+
+    /// Returns nothing if the content cannot be read.
+    pub(super) fn prefix_of(&self, digest: Option<Digest>, new: &NewContents<'_>) -> Vec<u8> {
+        let mut prefix = Vec::new();
+        if let Some(Ok(content)) = digest.map(|it| new.open(&it, &self.journal)) {
+            let _ = content.take(PREFIX_BYTES as u64).read_to_end(&mut prefix);
+        }
+        prefix
     }
 
     /// Treats each removed file whose content is gone as possibly moved and edited.
     fn follow_edits(&self, plan: &mut WritePlan, new: &NewContents<'_>, moves: &mut PathMoves) {
-        let prefix_of = |digest: Option<Digest>| {
-            let mut prefix = Vec::new();
-            let content = new.open(&digest?, &self.journal).ok()?;
-            content.take(PREFIX_BYTES).read_to_end(&mut prefix).ok().map(|_| prefix)
-        };
         let files: Vec<_> = plan.changed_files().map(|(a, b)| (a.clone(), b.clone())).collect();
         let mut all = MoveSources::default();
         let mut sources: HashMap<_, MoveSources<'_>> = HashMap::new();
@@ -95,23 +117,23 @@ impl Workspace {
                 && !change.is_source
                 && (change.after.is_none() || change.is_destination)
             {
-                all.add(path, change.former_access);
-                let prefix = prefix_of(change.before).unwrap_or_default();
+                all.add(path, change.former_access.clone());
+                let prefix = self.prefix_of(change.before, new);
                 for clue in [MoveClue::Name(name_of(path)), MoveClue::Prefix(prefix)] {
-                    sources.entry(clue).or_default().add(path, change.former_access);
+                    sources.entry(clue).or_default().add(path, change.former_access.clone());
                 }
             }
         }
         for (path, _) in files.iter().filter(|(_, it)| it.after.is_some() && !it.is_destination) {
             let Some(change) = plan.changes.get_mut(path) else { continue };
-            let prefix = prefix_of(change.after).unwrap_or_default();
-            let prefixes = (1..=prefix.len()).rev().map(|it| MoveClue::Prefix(prefix[..it].into()));
+            let prefix = self.prefix_of(change.after, new);
+            let prefixes = prefixes_of(&prefix).map(|it| MoveClue::Prefix(it.into()));
             match prefixes.chain([MoveClue::Name(name_of(path))]).find_map(|it| sources.get(&it)) {
                 Some(found) => {
                     found.suggest_to(change);
                     moves.insert((found.paths[0].to_owned(), path.clone()));
                 }
-                None if change.before.is_none() => change.withheld = all.withheld,
+                None if change.before.is_none() => change.withheld = all.withheld_from(None),
                 None => {}
             }
         }
@@ -122,12 +144,12 @@ impl Workspace {
         let mut withheld: HashMap<_, u32> = plan.changes.values().map(|it| (it.after, 0)).collect();
         for file in files.iter().filter(|it| it.bytes > 0) {
             if let Some(bits) = withheld.get_mut(&Some(file.blake3)) {
-                *bits |= self.access_of(&file.path).map_or(0, |it| !it.mode & SHARED_BITS);
+                *bits |= self.access_of(&file.path).map_or(0, |it| it.withheld());
             }
         }
         // The original may have been edited first.
         for change in plan.changes.values().filter(|it| it.after != Some(Digest::of(b""))) {
-            let bits = change.former_access.map_or(0, |it| !it.mode & SHARED_BITS);
+            let bits = change.former_access.as_ref().map_or(0, FileAccess::withheld);
             *withheld.entry(change.after).or_default() |= bits;
         }
         for change in plan.changes.values_mut().filter(|it| it.before.is_none()) {
@@ -159,7 +181,7 @@ impl Workspace {
         }
         for (path, change) in &mut plan.changes {
             if path.ends_with('/') && change.before.is_none() {
-                change.withheld = others.withheld;
+                change.withheld = others.withheld_from(None);
             }
         }
         for (path, found) in sources {
@@ -185,7 +207,7 @@ fn follow_moves(plan: &mut WritePlan, files: &[StepFile]) -> PathMoves {
     for file in files.iter().filter(|it| !it.path.ends_with('/')) {
         let Some(change) = plan.changes.get(&file.path) else { continue };
         for clue in clues(file.blake3, Some(file.modified_unix_ms), file.path.as_str()) {
-            sources.entry(clue).or_default().add(&file.path, change.former_access);
+            sources.entry(clue).or_default().add(&file.path, change.former_access.clone());
         }
     }
     let mut moves = PathMoves::new();

@@ -1,16 +1,15 @@
 //! `WritePlan`: the changes of one transaction. The path of a directory ends in `/`.
 
 use std::collections::{BTreeMap, HashMap};
-use std::fs::Metadata;
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt as _;
 
 use serde::{Deserialize, Serialize};
 
+use super::access::FileAccess;
 use crate::journal::Journal;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
-use compute_view::session::{StepHead, StepOutput};
+use compute_view::session::{StepHead, StepOutput, is_visible_path};
 
 #[derive(Serialize, Deserialize)]
 pub struct WritePlan {
@@ -49,13 +48,6 @@ pub struct StagedName {
     pub id: u64,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FileAccess {
-    pub mode: u32,
-    pub user: u32,
-    pub group: u32,
-}
-
 /// The contents of a step's output. All others are in the journal.
 #[derive(Default)]
 pub struct NewContents<'a>(HashMap<Digest, &'a [u8]>);
@@ -73,7 +65,7 @@ impl WritePlan {
         for path in output.removed.iter().filter(|path| before.contains_key(*path)) {
             changes.insert(path.clone(), change(path, None));
         }
-        for (path, content) in &output.files {
+        for (path, content) in output.files.iter().filter(|(path, _)| is_visible_path(path)) {
             if !(path.ends_with('/') && before.contains_key(path)) {
                 changes.insert(path.clone(), change(path, Some(Digest::of(content))));
             }
@@ -98,12 +90,6 @@ impl PathChange {
     /// Returns the place of the former content in the journal, unless that is empty.
     pub fn former_copy(&self) -> Option<String> {
         self.before.filter(|it| *it != Digest::of(b"")).map(|it| Journal::place_of(&it))
-    }
-}
-
-impl FileAccess {
-    pub fn of(metadata: &Metadata) -> Self {
-        Self { mode: metadata.mode() & 0o7777, user: metadata.uid(), group: metadata.gid() }
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, ensure};
 use serde::Serialize;
 
-use super::modes::SHARED_BITS;
+use super::access::SHARED_BITS;
 use super::plan::{NewContents, PathChange, PlanPurpose, WritePlan, as_other_kind, parents};
 use super::refusal::{WriteRefusal, first_of};
 use crate::journal::{CHANGES, Journal};
@@ -156,19 +156,14 @@ impl Workspace {
             present.push(StepFile { path: path.clone(), bytes, blake3, modified_unix_ms });
         }
         plan.changes.retain(|_, it| it.before != it.after || it.access.is_some());
-        for path in wanted.keys().rev().filter(|path| path.ends_with('/')) {
-            if plan.removes(path) && !self.is_emptied(path, &plan)? {
-                plan.changes.remove(path);
-                notes.push(format!("`{path}` stays, because it has files that no step has made"));
-            }
-        }
+        notes.extend(self.spare_directories(&mut plan, &FileListing::default()));
         self.choose_modes(&mut plan, &present, &NewContents::default());
         for (path, change) in &mut plan.changes {
-            if let Some(access) = wanted.get(path).and_then(|it| it.access) {
+            if let Some(access) = wanted.get(path).and_then(|it| it.access.clone()) {
                 change.access = Some(access);
                 change.withheld = 0;
             } else if change.before.is_some() {
-                change.access = change.former_access;
+                change.access = change.former_access.clone();
                 change.withheld = 0;
             } else if change.access.is_none() {
                 // Earlier releases recorded no mode, and the file may have been private.

@@ -1,6 +1,6 @@
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
-use std::io::{self, Write as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
@@ -8,6 +8,7 @@ use std::path::Path;
 use super::apply::POINTS_UNTIL_KILL;
 use super::*;
 use compute_base::digest::Digest;
+use compute_view::session::is_visible_path;
 
 /// The mode and the text of each path.
 type TreeImage = BTreeMap<String, (u32, String)>;
@@ -144,14 +145,19 @@ fn a_directory_ends_as_natively_or_unchanged() {
         let _ = operate(seed, native.path());
         for point in 0.. {
             let top = generate(seed);
-            let _open = File::open(top.path().join("locked")).unwrap();
+            let _open = File::options().append(true).open(top.path().join("locked")).unwrap();
+            let _followed = File::open(top.path().join("a")).unwrap();
             let Ok(step) = SimulatedStep::run(top.path(), |it| operate(seed, it)) else { break };
             let result = killed_at(point, || step.write(&step.output()));
             step.recover();
             let is_step = step.workspace.journal.steps().unwrap() == 1;
             if is_step {
                 let mut found = image_of(top.path());
-                let expected = image_of(native.path());
+                let mut expected = image_of(native.path());
+                // Hidden files stay as they are, with their directories.
+                expected.retain(|path, _| is_visible_path(path));
+                expected.entry("f/".into()).or_insert_with(|| before["f/"].clone());
+                expected.insert("f/.hidden".into(), before["f/.hidden"].clone());
                 assert_eq!(found["locked"], before["locked"]);
                 // A new empty directory may be a removed one, and gets at most its permissions.
                 if let Some((mode, _)) = found.get_mut("x/") {
@@ -202,7 +208,7 @@ fn one_obstacle_refuses_all_changes() {
     ];
     for (cause, obstacle) in obstacles {
         let top = generate(0);
-        let _open = File::open(top.path().join("locked")).unwrap();
+        let _open = File::options().append(true).open(top.path().join("locked")).unwrap();
         let code =
             |top: &Path| ["a", "b", "new"].iter().try_for_each(|it| fs::write(top.join(it), "x"));
         let step = SimulatedStep::run(top.path(), code).unwrap();
@@ -226,7 +232,8 @@ fn nothing_is_written_outside_or_over_an_unseen_file() {
     let absolute = top.path().join("a").display().to_string();
     for path in ["../a", &absolute, "up/a", "up/new/", "up", ".env", "", "c", "e/", "e/below"] {
         let output = StepOutput { files: vec![(path.into(), b"x")], ..StepOutput::default() };
-        step.write(&output).expect_err(path);
+        let said = step.write(&output).map(|notes| notes.concat());
+        assert!(said.ok().is_none_or(|notes| notes.starts_with("not kept")), "{path}");
     }
     assert_eq!(image_of(top.path()), before);
 }
@@ -239,4 +246,103 @@ fn a_copy_of_an_edited_private_file_is_private() {
     let step = SimulatedStep::run(top.path(), code).unwrap();
     assert!(step.write(&step.output()).is_ok());
     assert_eq!(image_of(top.path())["copy"].0 & 0o777, 0o600);
+}
+
+fn shell(top: &Path, script: &str) -> io::Result<()> {
+    let status =
+        std::process::Command::new("sh").args(["-ec", script]).current_dir(top).status()?;
+    assert!(status.success(), "{script}");
+    Ok(())
+}
+
+#[test]
+fn an_unkept_file_refuses_only_a_loss() {
+    for (script, is_loss) in [
+        ("echo 1 >$to/x", false),
+        ("echo 1 >$to/x; rm a", false),
+        ("cp a $to", false),
+        ("cp a $to; mv a new", false),
+        ("mv a $to/x", true),
+        ("mv d $to", true),
+        ("cp a $to/x; echo 1 >a", true),
+        ("mv a $to/x; echo 1 >>$to/x", true),
+        ("echo 1 >$to/a.gz; rm a", true),
+    ] {
+        for is_stray in [false, true] {
+            let top = generate(0);
+            let script = format!("to=.git; mkdir $to; echo 2 >b; {script}");
+            let step = SimulatedStep::run(top.path(), |it| shell(it, &script)).unwrap();
+            let mut output = step.output();
+            let strays = output.files.extract_if(.., |it| is_stray && it.0.starts_with('.'));
+            output.strays = strays.map(|it| (it.0.replace(".git", "/out"), it.1)).collect();
+            output.stdout = b"[the link `x` is not kept]\n";
+            let written = step.write(&output);
+            assert_eq!(written.is_err(), is_loss, "{script}");
+            assert!(is_loss || written.unwrap()[0].starts_with("not kept"), "{script}");
+            assert_eq!(image_of(top.path())["b"].1 == "b", is_loss);
+            assert!(!top.path().join(".git").exists());
+        }
+    }
+}
+
+#[test]
+fn a_hidden_file_or_a_reader_refuses_nothing() {
+    let top = generate(0);
+    let mut follower = File::open(top.path().join("a")).unwrap();
+    let _reader = File::open(top.path().join("b")).unwrap();
+    let script = "mv f new; echo 1 >>a; echo 2 >b";
+    let step = SimulatedStep::run(top.path(), |it| shell(it, script)).unwrap();
+    assert!(step.write(&step.output()).unwrap()[0].starts_with("not removed: `f/`"));
+    let image = image_of(top.path());
+    assert_eq!(["new/g", "f/.hidden", "b"].map(|it| &*image[it].1), ["f/g", "f/.hidden", "2\n"]);
+    let mut followed = String::new();
+    follower.read_to_string(&mut followed).unwrap();
+    assert_eq!(followed, "a1\n");
+}
+
+/// Gives one user access, and the group none.
+fn share(path: &Path, kind: &str) {
+    let entries = [(1, 7, !0), (2, 6, 54_321), (4, 0, !0), (16, 6, !0), (32, 0, !0)];
+    let entries = entries.map(|(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat());
+    let acl = [vec![2, 0, 0, 0], entries.concat()].concat();
+    let flags = rustix::fs::XattrFlags::empty();
+    rustix::fs::setxattr(path, format!("system.posix_acl_{kind}"), &acl, flags).unwrap();
+}
+
+#[test]
+fn a_file_keeps_its_acl_and_gets_no_other() {
+    for (script, from, to) in [
+        ("echo 1 >a", "a", "a"),
+        ("mv a new", "a", "new"),
+        ("mv a new; echo 1 >>new", "a", "new"),
+        ("mv a b", "a", "b"),
+        ("mv b a", "b", "a"),
+        ("echo 1 >d/c", "d/c", "d/c"),
+        ("mv d new", "d/", "new/"),
+        ("cp a copy", "a", "a"),
+    ] {
+        let top = generate(0);
+        share(&top.path().join("a"), "access");
+        share(&top.path().join("d"), "default");
+        let _ = std::os::unix::fs::chown(top.path().join(from), None, Some(54_300));
+        let step = SimulatedStep::run(top.path(), |it| shell(it, script)).unwrap();
+        let access = |path| step.workspace.access_of(path);
+        let before = access(from);
+        assert_eq!(access("a").unwrap().acls.len(), 1);
+        step.write(&step.output()).unwrap();
+        assert!(access(to) == before, "{script}");
+        assert!(access("copy").is_none_or(|it| it.mode & 0o077 == 0));
+        step.restore();
+        assert!(access(from) == before, "{script}");
+    }
+}
+
+#[test]
+fn an_edited_move_over_a_file_has_the_permissions_of_both() {
+    // The output of this move equals that of an edit of `b`, so `b` gains no permission.
+    let top = generate(0);
+    shell(top.path(), "chmod 740 a; chmod 604 b").unwrap();
+    let step = SimulatedStep::run(top.path(), |it| shell(it, "mv a b; echo 1 >>b")).unwrap();
+    step.write(&step.output()).unwrap();
+    assert_eq!(image_of(top.path())["b"], (0o100_600, "a1\n".into()));
 }

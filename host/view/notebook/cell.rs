@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use maud::{Markup, html};
 
 use crate::file::ShownFile;
-use crate::session::{StepHead, StepOutput};
+use crate::session::{StepHead, StepOutput, is_visible_path};
 use crate::text::{TEXT_BYTES_MAX, block, printable, text};
 use compute_layout::JobWording;
 use compute_primitives::digest::Digest;
@@ -98,7 +98,10 @@ fn results(title: &str, output: &StepOutput<'_>, address: ContentAddress<'_>) ->
         @for (path, bytes) in files.iter().take(FILES_MAX) {
             @let file = ShownFile::whole(path, bytes, address(bytes));
             details open[file.kind() == "image" && !output.figures.contains(bytes)] {
-                summary { "Wrote " code { (printable(path)) } }
+                summary {
+                    "Wrote " code { (printable(path)) }
+                    @if !is_visible_path(path) { ", which was not kept" }
+                }
                 (file.preview(PREVIEW_BYTES_MAX))
                 p .note { (file.link("Save")) }
             }

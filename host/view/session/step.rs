@@ -157,6 +157,8 @@ pub struct StepOutput<'a> {
     /// New and changed files, each after its directories.
     pub files: Vec<(String, &'a [u8])>,
     pub removed: Vec<String>,
+    /// The files that the code itself has put into `/out`, by their absolute paths.
+    pub strays: Vec<(String, &'a [u8])>,
     /// Whether the code has raised an exception, or exited with an error.
     pub failed: bool,
     pub modified_unix_ms: BTreeMap<String, u64>,
@@ -190,10 +192,11 @@ impl<'a> StepOutput<'a> {
                 ("stdout", "") => output.stdout = content,
                 ("state", "") => output.layer = Some(content).filter(|it| !it.is_empty()),
                 ("result.json", "") => end = Some(serde_json::from_slice(content)?),
-                (_, "") => {}
+                ("figures" | "files", "") => {}
                 ("figures", _) => output.figures.push(content),
                 ("files", path) => output.files.push((path.to_owned(), content)),
-                _ => {}
+                _ if path.ends_with('/') => {}
+                _ => output.strays.push((format!("/out/{path}"), content)),
             }
             Ok(())
         })?;

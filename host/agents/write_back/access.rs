@@ -1,0 +1,105 @@
+//! `FileAccess`: who may use a file, by its owner, its group, its mode and its ACLs.
+
+use std::collections::BTreeMap;
+use std::fs::{File, Permissions};
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+
+use rustix::fs::{XattrFlags, fgetxattr, fremovexattr, fsetxattr};
+use rustix::io::Errno;
+use serde::{Deserialize, Serialize};
+
+/// Permissions of the group and of others.
+pub const SHARED_BITS: u32 = 0o077;
+
+/// The extended attributes with ACLs, and Linux's limit on one.
+const POSIX_ACL: &str = "system.posix_acl_access";
+const ACL_NAMES: [&str; 2] = [POSIX_ACL, "system.posix_acl_default"];
+const ACL_BYTES_MAX: usize = 64 << 10;
+
+/// Tags of the entries of an ACL.
+const NAMED_USER: u8 = 2;
+const OWN_GROUP: u8 = 4;
+const NAMED_GROUP: u8 = 8;
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileAccess {
+    /// With an ACL, the bits of the group are its mask.
+    pub mode: u32,
+    pub user: u32,
+    pub group: u32,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub acls: BTreeMap<String, Vec<u8>>,
+}
+
+impl FileAccess {
+    pub fn of(file: &File) -> io::Result<Self> {
+        let found = file.metadata()?;
+        let mut acls = BTreeMap::new();
+        let mut value = vec![0; ACL_BYTES_MAX];
+        for name in ACL_NAMES {
+            match fgetxattr(file, name, &mut value[..]) {
+                Err(Errno::NODATA | Errno::OPNOTSUPP) => {}
+                bytes => drop(acls.insert(name.to_owned(), value[..bytes?].to_vec())),
+            }
+        }
+        Ok(Self { mode: found.mode() & 0o7777, user: found.uid(), group: found.gid(), acls })
+    }
+
+    /// Returns the widest mode that gives nobody more without the ACL.
+    pub fn plain_mode(&self) -> u32 {
+        let entries = self.acls.get(POSIX_ACL).and_then(|acl| acl.get(4..)).unwrap_or_default();
+        let mut mode = self.mode;
+        for [tag, _, bits, ..] in entries.as_chunks::<8>().0 {
+            let denied = !(u32::from(*bits) & self.mode >> 3) & 0o7;
+            mode &= !match *tag {
+                NAMED_USER => denied << 3 | denied,
+                OWN_GROUP => denied << 3,
+                NAMED_GROUP => denied,
+                _ => 0,
+            };
+        }
+        mode
+    }
+
+    /// Returns the permissions that a copy must lack.
+    pub fn withheld(&self) -> u32 {
+        !self.plain_mode() & SHARED_BITS
+    }
+
+    /// Returns only the permissions that both have.
+    pub fn common_with(self, other: &Self) -> Self {
+        if self.acls == other.acls {
+            return Self { mode: self.mode & other.mode, ..self };
+        }
+        Self { mode: self.plain_mode() & other.plain_mode(), acls: BTreeMap::new(), ..self }
+    }
+
+    /// Gives this access to a file, without the bits `withheld`; or less, if that is impossible.
+    pub fn give_to(&self, file: &File, withheld: u32) -> io::Result<()> {
+        let found = Self::of(file)?;
+        // Only root may give a file away.
+        let _ = fchown(file, Some(self.user), None);
+        let has_group = found.group == self.group || fchown(file, None, Some(self.group)).is_ok();
+        let mut mode = self.mode;
+        for name in ACL_NAMES.into_iter().filter(|it| found.acls.get(*it) != self.acls.get(*it)) {
+            let set = |acl: &Vec<u8>| fsetxattr(file, name, acl, XattrFlags::empty()).is_ok();
+            if !self.acls.get(name).is_some_and(set) {
+                mode = self.plain_mode();
+                // The file has inherited this ACL from its directory.
+                found.acls.get(name).map_or(Ok(()), |_| fremovexattr(file, name))?;
+            }
+        }
+        let now = file.metadata()?;
+        // A content from a guest never becomes set-user-ID or set-group-ID.
+        mode &= !withheld & if now.is_dir() { 0o3777 } else { 0o777 };
+        if !has_group {
+            // Another group gets no more than everybody.
+            mode &= !0o070 | mode << 3;
+        }
+        if now.mode() & 0o7777 != mode {
+            file.set_permissions(Permissions::from_mode(mode))?;
+        }
+        Ok(())
+    }
+}
