@@ -22,12 +22,14 @@ use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::time::system_clock;
 use compute_batch::{BatchClient, of_module, run_one};
+use compute_interface::client::NodeClient;
 use compute_proof::SliceProof;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest, Failure};
 use compute_slices::job::{LimitsChoice, PolicyChoice};
-use compute_slices::runner::{RunAnswer, RunError, RunResult};
+use compute_slices::runner::{RunAnswer, RunError, RunMark, RunResult};
+use compute_slices::runs::MarkRun;
 use compute_view::session::{
     CODE_BYTES_MAX, STEP_VERSION, STEP_VERSION_DEFAULT, StateLayer, StepHead, StepOutput,
     StepTimeZone,
@@ -159,7 +161,28 @@ impl PythonSession {
             step.head.output_bytes = output_bytes;
             answer = step.run(client, request).await?;
         }
-        blocking(move || step.finish(&answer.result)).await?
+        let result = answer.result.clone();
+        let report = blocking(move || step.finish(&result)).await??;
+        if report.failed && answer.result.outcome.is_done() {
+            let mark = if report.refusal.is_some() { RunMark::Refused } else { RunMark::Failed };
+            let slice_id = answer.result.proof.slice_id().to_string();
+            // A node of 0.5.0 knows no marks, and the report matters more.
+            let _ = client.mark(MarkRun { slice_id, mark }).await;
+        }
+        Ok(report)
+    }
+}
+
+impl ToolClient {
+    async fn mark(&self, run: MarkRun) -> anyhow::Result<()> {
+        match self.client.clone() {
+            NodeClient::InProcess(node) => {
+                blocking(move || run.execute(&node.runner, &node.tenant)).await??
+            }
+            NodeClient::Socket(state) => NodeClient::Socket(state).call(&run).await?,
+            NodeClient::Remote(_) => {}
+        }
+        Ok(())
     }
 }
 

@@ -207,7 +207,7 @@ fn cells(run: &RunSummary, now_ms: u64) -> [String; 6] {
     [
         id,
         module.to_owned(),
-        run.outcome.as_deref().unwrap_or_else(|| run.state.name()).to_owned(),
+        run.ending().unwrap_or_else(|| run.state.name()).to_owned(),
         HumanBytes(run.input_bytes).to_string(),
         duration.unwrap_or_default(),
         format!("{} ago", HumanDuration(age)),

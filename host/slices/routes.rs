@@ -26,7 +26,7 @@ use self::slices::{events, handler, output, tasks};
 use crate::batch::BatchRequest;
 use crate::modules as stored;
 use crate::runner::ReportBacklog;
-use crate::runs::{CancelRun, ListRuns, RetryRun, ShowRun};
+use crate::runs::{CancelRun, ListRuns, MarkRun, RetryRun, ShowRun};
 use crate::service::SliceService;
 
 /// OpenAPI description of the routes.
@@ -91,6 +91,7 @@ impl SliceService {
         Router::new()
             .at(BatchRequest::PATH, post(batch::execute))
             .at(ReportBacklog::PATH, post(batch::note_backlog))
+            .at(MarkRun::PATH, post(runs::mark))
             .with_state(self)
             .merge(modules)
     }

@@ -48,6 +48,8 @@ use self::cluster::{ClusterStep, DispatchThreads};
 pub use self::earnings::{Earnings, Pay};
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
+#[doc(hidden)]
+pub use self::proof_store::RunMark;
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
 use self::proof_writer::ProofWriter;
 use self::single_flight::{Follower, SingleFlight};

@@ -6,6 +6,7 @@ mod queues;
 mod position;
 mod operations;
 mod page;
+mod mark;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -13,6 +14,7 @@ use std::sync::Arc;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 
+pub use self::mark::MarkRun;
 pub use self::operations::{
     CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
 };
@@ -130,10 +132,15 @@ impl NodeRuns {
     ) -> Result<RunSummary, StorageError> {
         let runner = self.slices.runner();
         let file_name = runner.store().map(|store| store.file_name(tenant, proof.slice_id()));
+        let note = runner.store().map(|store| store.note(tenant, proof.slice_id()));
+        let mark = note.transpose()?.and_then(|note| note.mark);
+        let summary = RunSummary::of_run(runner, proof, log);
         Ok(RunSummary {
+            mark,
+            reason: mark.map(|mark| mark.reason().to_owned()).or(summary.reason),
             file_name: file_name.transpose()?.flatten(),
             token: tenant.token().map(str::to_owned),
-            ..RunSummary::of_run(runner, proof, log)
+            ..summary
         })
     }
 

@@ -8,6 +8,7 @@ import subprocess
 import sys
 from contextlib import closing
 from pathlib import Path
+from urllib.request import urlopen
 
 from harness import Node
 from sessions import connect, run
@@ -24,7 +25,7 @@ REFUSED = [
     "os.renames('i', '.trash/i')",
     "shutil.move('i', '../../i')",
     "os.remove('i'); os.symlink('open', 'i')",
-    "shutil.rmtree('f')",
+    "shutil.move('i', '/out')",
     "open('open', 'a').write('more')",
     "open('fixed', 'a').write('more')",
 ]
@@ -55,7 +56,7 @@ async def generated_operations(node: Node) -> None:
             code = "\n".join(["import os, shutil", *random.Random(seed).sample(POSSIBLE, 4)])
             enter = f"import os; os.chdir('/mnt/data/{seed}'); print('refused' in dir())\n"
             if seed % 2:
-                with (top / "open").open():
+                with (top / "open").open("a"):
                     refused = REFUSED[seed // 2 % len(REFUSED)]
                     text, _ = await run(client, f"{enter}{code}\nrefused = 1\n{refused}", fails=True)
                 assert text.startswith("No file was changed") and "\n- `" in text, text
@@ -78,7 +79,30 @@ print(c.execute('select * from t').fetchall()); c.close()"""
             assert "[(7,)]" in (await run(client, enter + copy + query.replace("live", "/tmp/live")))[0]
 
 
+async def marks_and_pages(node: Node) -> None:
+    (node.work / "marked/staff").mkdir(parents=True)
+    (node.work / "marked/staff/pay.csv").write_text("grade-7")
+    async with connect(node, "--dir", "marked") as client:
+        text, _ = await run(client, "for it in '.x', '/out/y', 'z': open(it, 'w').write('-' * 9000 + str(7**9))")
+        assert "dot: `.x`" in text and "are: `/out/y`" in text, text
+        await run(client, "import os; os.rename('z', '/out/z')", fails=True)
+        await run(client, "print(6**9); 1 / 0", fails=True)
+        runs = [json.loads(line) for line in node.output("list", "--json").splitlines()]
+        assert [it.get("mark") for it in runs[:3]] == ["failed", "refused", None], runs[:3]
+    with node.serving() as url, urlopen(f"{url}/runs?show=failed") as page:
+        assert b'bad">refused' in page.read()
+    for command in "page", "pack":
+        written = node.run("proof", command, "marked")
+        assert "(staff/pay.csv)" in written.stdout and "`staff/pay.csv`" in written.stderr, written
+    node.output("proof", "page", "marked", "--shown-only")
+    shown = (node.work / "marked.html").read_text()
+    assert str(6**9) in shown and "cannot be rerun" in shown
+    assert not any(it in shown for it in ("grade-7", str(7**9), "base64", "<script"))
+    assert "cannot be rerun" in node.run("verify", "marked.html").stderr
+
+
 async def check(node: Node) -> None:
+    await marks_and_pages(node)
     await generated_operations(node)
     verdict = node.output("verify", "generated", "--step", "1")
     assert "restored" in verdict and "edited outside" not in verdict, verdict

@@ -6,6 +6,7 @@
 
 mod names;
 mod recent;
+mod note;
 mod record;
 mod table;
 
@@ -18,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 
 use self::names::{KnownNames, NameList, name, tenant_in};
+pub use self::note::{RunMark, RunNote};
 use self::recent::{RecentProof, RecentProofs};
 pub(super) use self::record::{NewRecord, ProofRecord};
 use self::table::{FORMER, ProofTable, stored_part};
@@ -266,6 +268,22 @@ impl ProofStore {
             Some(recent) => Ok(recent.and_then(|recent| recent.file_name)),
             None => self.table()?.file_name(tenant, id),
         }
+    }
+
+    pub(crate) fn note(&self, tenant: &Tenant, id: &SliceId) -> Result<RunNote, StorageError> {
+        match self.beside_table(&name(tenant, id)) {
+            Some(_) => Ok(RunNote::default()),
+            None => self.table()?.note(tenant, id),
+        }
+    }
+
+    pub(crate) fn mark(
+        &self,
+        tenant: &Tenant,
+        proofs: &[SliceProof],
+        mark: RunMark,
+    ) -> Result<(), StorageError> {
+        self.table()?.mark(tenant, proofs, mark)
     }
 
     /// Returns the tenants that have had proofs since the store was opened.

@@ -246,7 +246,7 @@ impl ListRuns {
         let run = &entry.summary;
         self.kind.as_ref().is_none_or(|wanted| *wanted == run.kind)
             && self.state.is_none_or(|wanted| wanted == run.state)
-            && self.failed.is_none_or(|wanted| wanted == run.has_failed())
+            && self.failed.is_none_or(|wanted| wanted == run.is_unsuccessful())
             && (self.outcome.is_none() || self.outcome == run.outcome)
             && self.id.as_ref().is_none_or(|prefix| entry.has_id_prefix(prefix))
             && self.since_unix_ms.is_none_or(|since| since <= run.started_unix_ms)

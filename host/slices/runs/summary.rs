@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 
 use crate::proof::SliceProof;
 use crate::queue::TaskKind as _;
-use crate::runner::{WorkloadRunner, reason_of};
+use crate::runner::{RunMark, WorkloadRunner, reason_of};
 use crate::tasks::SliceKind;
 
 /// Task, or run that has ended.
@@ -40,6 +40,9 @@ pub struct RunSummary {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub outcome: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub mark: Option<RunMark>,
     /// Why the guest or the task failed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -103,6 +106,15 @@ impl RunSummary {
         self.outcome.as_ref().is_some_and(|outcome| outcome != "done")
     }
 
+    /// Returns the word for how it ended.
+    pub fn ending(&self) -> Option<&str> {
+        self.mark.map(RunMark::name).or(self.outcome.as_deref())
+    }
+
+    pub fn is_unsuccessful(&self) -> bool {
+        self.has_failed() || self.mark.is_some()
+    }
+
     pub(super) fn of_run(runner: &WorkloadRunner, proof: &SliceProof, log: &[u8]) -> Self {
         let job = proof.job();
         let outcome = proof.outcome();
@@ -115,6 +127,7 @@ impl RunSummary {
             state: RunState::Done,
             module: runner.modules().name_of(&job.module, &job.workload),
             outcome: Some(outcome.code().0.to_owned()),
+            mark: None,
             reason: (!outcome.is_done()).then(|| reason_of(outcome, log)),
             input_bytes: job.input.bytes,
             output_bytes: Some(proof.output().bytes),

@@ -259,8 +259,8 @@ pub fn module(module: &str) -> Markup {
 
 /// Renders how a run ended, and why it failed.
 pub fn outcome(run: &RunSummary) -> Markup {
-    let Some(outcome) = &run.outcome else { return html! { span .badge { (run.state.name()) } } };
-    if !run.has_failed() {
+    let Some(outcome) = run.ending() else { return html! { span .badge { (run.state.name()) } } };
+    if !run.is_unsuccessful() {
         return html! { span .badge.good { (outcome) } };
     }
     let reason = printable(run.reason.as_deref().unwrap_or_default());

@@ -72,8 +72,8 @@ fn content(state: &AppState, scope: &RunScope, shown: &ShownRun) -> Result<Marku
     let step = proof.as_ref().and_then(|proof| sessions::step(state, scope, proof));
     Ok(html! {
         p .outcome data-final[run.outcome.is_some()] {
-            // A step whose cell has raised an exception is `done` too.
-            @if step.is_none() || run.has_failed() { (list::outcome(run)) " " }
+            // A failed step of a remote session has no mark.
+            @if step.is_none() || run.is_unsuccessful() { (list::outcome(run)) " " }
             @if let Some(proof) = &proof {
                 span #trust .badge data-claim=(proof.claim_digest()) { "signed" }
             }

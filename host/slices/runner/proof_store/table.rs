@@ -3,6 +3,7 @@
 //! beyond repair, or one with proofs of a former version, is moved aside and replaced.
 
 mod logs;
+mod notes;
 mod repair;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -30,6 +31,7 @@ const PROOF_PREFIX: u8 = b'p';
 const SEQUENCE_PREFIX: u8 = b's';
 /// `f` + u64 sequence number, big-endian -> name of the slice's file.
 const FILE_NAME_PREFIX: u8 = b'f';
+const NUMBERED: [u8; 3] = [SEQUENCE_PREFIX, FILE_NAME_PREFIX, notes::NOTE_PREFIX];
 /// `e` + owner -> [`Earnings`] of the owner.
 const EARNINGS_PREFIX: u8 = b'e';
 /// Proofs per batch.
@@ -266,8 +268,7 @@ impl ProofTable {
                 None => self.database.get(&key)?.as_deref().map(sequence_in),
             };
             if let Some(older) = older {
-                batch.remove(sequence_key(older));
-                batch.remove(file_name_key(older));
+                remove_numbered(&mut batch, older);
                 let freed = retention.remove(tenant, older, Evicted::Entry);
                 logs::remove(&mut batch, older, freed.bytes);
             }
@@ -296,8 +297,7 @@ impl ProofTable {
             if let Some(name) = name {
                 batch.remove(proof_key(&name));
             }
-            batch.remove(sequence_key(eviction.number));
-            batch.remove(file_name_key(eviction.number));
+            remove_numbered(&mut batch, eviction.number);
         }
         let change = self.database.apply(batch)?;
         next.sequence = sequence;
@@ -327,12 +327,21 @@ fn proof_key(name: &[u8]) -> Vec<u8> {
     [&[PROOF_PREFIX], name].concat()
 }
 
-fn file_name_key(sequence: u64) -> Vec<u8> {
-    [&[FILE_NAME_PREFIX][..], &sequence.to_be_bytes()].concat()
+/// Removes all records under a sequence number but the log.
+fn remove_numbered(batch: &mut WriteBatch, sequence: u64) {
+    NUMBERED.into_iter().for_each(|prefix| batch.remove(numbered_key(prefix, sequence)));
+}
+
+fn file_name_key(sequence: u64) -> [u8; 9] {
+    numbered_key(FILE_NAME_PREFIX, sequence)
 }
 
 fn sequence_key(sequence: u64) -> [u8; 9] {
-    let mut key = [SEQUENCE_PREFIX; 9];
+    numbered_key(SEQUENCE_PREFIX, sequence)
+}
+
+fn numbered_key(prefix: u8, sequence: u64) -> [u8; 9] {
+    let mut key = [prefix; 9];
     key[1..].copy_from_slice(&sequence.to_be_bytes());
     key
 }

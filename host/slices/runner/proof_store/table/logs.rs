@@ -4,7 +4,7 @@
 use std::borrow::Cow;
 use std::collections::HashMap;
 
-use super::number;
+use super::{number, numbered_key as key};
 use crate::sandbox::Outcome;
 use crate::storage::{Database, StorageError, WriteBatch};
 
@@ -59,10 +59,6 @@ pub fn read(database: &Database, sequence: u64) -> Result<Vec<u8>, StorageError>
 pub fn lengths(database: &Database) -> Result<HashMap<u64, u64>, StorageError> {
     let pairs = database.prefixed(&[LENGTH_PREFIX]);
     pairs.map(|pair| pair.map(|(key, length)| (number(&key[1..]), number(&length)))).collect()
-}
-
-fn key(prefix: u8, sequence: u64) -> Vec<u8> {
-    [&[prefix][..], &sequence.to_be_bytes()].concat()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use super::logs::{self, LENGTH_PREFIX, TEXT_PREFIX};
-use super::{FILE_NAME_PREFIX, PROOF_PREFIX, SEQUENCE_PREFIX, number, sequence_in, sequence_key};
+use super::{NUMBERED, PROOF_PREFIX, number, sequence_in, sequence_key};
 use crate::storage::{Database, StorageError, WriteBatch};
 
 pub fn after_loss(database: &Database) -> Result<(), StorageError> {
@@ -24,7 +24,7 @@ pub fn after_loss(database: &Database) -> Result<(), StorageError> {
         }
     }
     // A new proof can get the number of a lost one, and must not get its log or its file name.
-    for prefix in [SEQUENCE_PREFIX, FILE_NAME_PREFIX, LENGTH_PREFIX, TEXT_PREFIX] {
+    for prefix in NUMBERED.into_iter().chain([LENGTH_PREFIX, TEXT_PREFIX]) {
         for pair in database.prefixed(&[prefix]) {
             let (key, _) = pair?;
             if !sequences.contains(&number(&key[1..])) {
