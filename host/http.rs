@@ -52,6 +52,7 @@ use crate::media::VideoService;
 use crate::metrics::Metrics;
 use crate::models::{ModelService, accept_api_key, add_errors, mark_repeatable};
 use crate::node::Services;
+use crate::node::token_data::TokenDataService;
 use crate::prices::PriceService;
 use crate::slices::incidents::log_failed_guest;
 use crate::slices::service::SliceService;
@@ -161,6 +162,11 @@ impl AppState {
         ClusterService { cluster: self.cluster.clone(), queue, runner }
     }
 
+    fn token_data(&self) -> TokenDataService {
+        let (slices, agents) = (self.slices.clone(), self.agents.clone());
+        TokenDataService { slices, agents, market: self.market.market.clone() }
+    }
+
     fn courier_service(&self) -> CourierService {
         let (pools, stopping) = (self.pools.clone(), self.stopping());
         let market = self.market.market.clone();
@@ -209,6 +215,7 @@ pub fn local_routes(state: AppState) -> Router {
         .owner_routes()
         .merge(state.courier_service().owner_routes())
         .merge(state.cluster_service().owner_routes())
+        .merge(state.token_data().owner_routes())
         .merge(state.keys.clone().owner_routes())
         .layer(DefaultBodyLimit::max(OWNERS_BODY_BYTES_MAX))
         .merge(routes(state))

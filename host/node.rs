@@ -8,6 +8,8 @@ mod required;
 mod check;
 mod fsck;
 mod backup;
+pub(crate) mod token_data;
+mod command_routes;
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -16,8 +18,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use axum::{Extension, Router};
-use compute_market::{Market, MarketService};
+use compute_market::Market;
 use tokio::sync::watch;
 
 pub use self::data_dir::{DataDir, LockedDataDir, OpenState};
@@ -25,18 +26,17 @@ pub use self::queues::Queues;
 use crate::base::time::system_clock;
 use crate::batch::BatchRunner;
 use crate::config::{Config, ConfigError};
-use crate::courier::{ClosedCourier, Courier, CourierError};
+use crate::courier::{Courier, CourierError};
 use crate::digest::Digest;
-use crate::interface::keys::KeyService;
 use crate::interface::pools::ServicePools;
 use crate::job::Tenant;
 use crate::job::Workload;
 use crate::key::{KeyError, Keyring, Signer};
 use crate::models::Models;
 use crate::modules::{
-    self, CompiledCode, LaterCompiler, Modules, ModulesError, ProofParts, Recompile, StoredModules,
+    CompiledCode, LaterCompiler, Modules, ModulesError, ProofParts, Recompile, StoredModules,
 };
-use crate::prices::{PriceService, SharedBoard};
+use crate::prices::SharedBoard;
 use crate::queue::TaskStoreError;
 use crate::runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner};
 use crate::sandbox::isolation::{Isolation, WorkerPool};
@@ -287,9 +287,7 @@ impl LockedDataDir {
     ) -> Result<Services, NodeError> {
         let directory = self.directory.clone();
         let config = directory.complete_config()?;
-        let spool = directory.cache().join("spool");
-        make_empty(&spool)
-            .map_err(|cause| NodeError::DataDirectory { path: spool.clone(), cause })?;
+        let spool = empty_spool(&directory)?;
         let capacity = config.capacity(None).for_several();
         let recompile = config.modules.tiering.then_some(recompile);
         let proofs = self.open_proofs(&config, notify)?;
@@ -319,77 +317,9 @@ impl LockedDataDir {
         Ok(Services { node, courier, queues, prices, market, judge, spool })
     }
 
-    /// Opens the node and its tasks, and returns the routes of runs. No task runs meanwhile.
-    pub fn run_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
-        let directory = self.directory.clone();
-        let node = self.open_node(None, notify)?;
-        let queues = Queues::open(&directory, &node, node.config.capacity(None), 0)?;
-        let pools = ServicePools::new(&node.config.serve, directory.cache(), node.reserve.clone());
-        // No request outlives the command.
-        let (_, stopping) = watch::channel(false);
-        Ok(node.slices(&queues, pools, stopping).routes())
-    }
-
-    /// Opens the node, and returns the route of commands that change its modules.
-    pub fn module_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
-        let node = self.open_node(None, notify)?;
-        let routes = modules::commands::owner_routes(node.runner.modules().clone());
-        // Modules need the sandbox and the lock of their node.
-        Ok(routes.layer(Extension(Arc::new(node))))
-    }
-
-    /// Returns the route of commands that change the node's key.
-    pub fn key_routes(self) -> Router {
-        let routes = KeyService { keyring: self.keyring(), signer: None }.owner_routes();
-        routes.layer(Extension(Arc::new(self.lock)))
-    }
-
     /// Returns the node's keys. No other process signs with them meanwhile.
     pub fn keyring(&self) -> Keyring {
         self.directory.keyring()
-    }
-
-    /// Returns the route of commands to the courier, which each of them opens.
-    pub fn courier_routes(self) -> Router {
-        let (directory, state) = (self.directory.clone(), self.directory.state());
-        let open = move || {
-            let signer = signer(&directory.keyring())?;
-            Ok(open_courier(&directory, signer, &directory.complete_config()?)?)
-        };
-        let directory = self.directory.clone();
-        let open_market =
-            Arc::new(move || Ok(open_market(&directory, &directory.complete_config()?)?));
-        let routes = ClosedCourier { state, open: Arc::new(open), open_market }.owner_routes();
-        routes.layer(Extension(Arc::new(self.lock)))
-    }
-
-    /// Opens the market alone, and returns its routes.
-    pub fn market_routes(self) -> Result<Router, NodeError> {
-        let config = self.directory.complete_config()?;
-        let market = open_market(&self.directory, &config)?;
-        let keyring = self.keyring();
-        let service = MarketService::new(market, signer(&keyring)?, keyring, self.pools(&config));
-        Ok(service.routes().layer(Extension(Arc::new(self.lock))))
-    }
-
-    fn pools(&self, config: &Config) -> ServicePools {
-        let reserve = Reserve::new(self.directory.disks(), config.store.reserve_bytes);
-        ServicePools::new(&config.serve, self.directory.cache(), reserve)
-    }
-
-    /// Opens the price board alone, and returns its routes.
-    pub fn price_routes(self, notify: impl Fn(OpenNotice)) -> Result<Router, NodeError> {
-        let config = self.directory.config()?;
-        let board = open_prices(&self.directory, &config, &notify);
-        let stored = self.directory.modules(&config);
-        let service = PriceService {
-            board: Arc::new(board),
-            pools: self.pools(&config),
-            clock: system_clock,
-            is_stored: Arc::new(move |digest| stored.contains(digest)),
-        };
-        // The directory stays locked as long as its routes exist.
-        Ok(service.routes().layer(Extension(Arc::new(self.lock))))
     }
 }
 
@@ -432,8 +362,12 @@ fn open_prices(directory: &DataDir, config: &Config, notify: &impl Fn(OpenNotice
     board
 }
 
-/// Creates an empty directory. Any earlier content belonged to a process that has ended.
-fn make_empty(directory: &Path) -> io::Result<()> {
-    if_exists(std::fs::remove_dir_all(directory))?;
-    DirBuilder::new().mode(0o700).create(directory)
+/// Returns the directory for temporary files. Its content belonged to a process that has ended.
+fn empty_spool(directory: &DataDir) -> Result<PathBuf, NodeError> {
+    let path = directory.cache().join("spool");
+    let removed = if_exists(std::fs::remove_dir_all(&path));
+    match removed.and_then(|_| DirBuilder::new().mode(0o700).create(&path)) {
+        Ok(()) => Ok(path),
+        Err(cause) => Err(NodeError::DataDirectory { path, cause }),
+    }
 }

@@ -21,6 +21,7 @@ use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::session::StepLimits;
 use compute_base::digest::Digest;
 use compute_base::storage::if_exists;
+use compute_base::tenant::Tenant;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::client::NodeClient;
@@ -100,6 +101,17 @@ impl AgentService {
         }
         sessions.sort_by_cached_key(|it| (Reverse(it.changed_unix_ms()), it.id.clone()));
         Ok(sessions)
+    }
+
+    pub fn count_sessions(&self, tenant: &Tenant) -> usize {
+        self.sessions.list(|owner| owner == tenant).len()
+    }
+
+    /// Removes the hosted sessions of a tenant, with their files.
+    pub fn forget(&self, tenant: &Tenant) {
+        for ListedSession { tenant, id, .. } in self.sessions.list(|owner| owner == tenant) {
+            self.sessions.remove(&(tenant, id));
+        }
     }
 
     /// Calls `work`, which may wait for the disk, for a caller with the permission `run`.

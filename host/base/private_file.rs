@@ -202,6 +202,11 @@ pub fn sync_directory(directory: &Path) -> io::Result<()> {
     }
 }
 
+/// Syncs all changes on the file system of `path`, which is faster than syncing many files.
+pub fn sync_file_system(path: &Path) -> io::Result<()> {
+    Ok(rustix::fs::syncfs(File::open(path)?)?)
+}
+
 fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -1,5 +1,7 @@
 //! `node token`.
 
+mod data;
+
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail, ensure};
@@ -44,6 +46,8 @@ pub enum TokenCommand {
         /// The name of the token
         name: Tenant,
     },
+    /// Revoke a token, and erase its tasks, outputs, proofs, sessions and modules; the ledger stays
+    Forget(data::ForgetArgs),
 }
 
 #[derive(Args)]
@@ -76,6 +80,7 @@ Examples:
   node token invite shop --url https://node.example:7700
   node token list
   node token revoke alice
+  node token forget alice
 
 The secret is shown only once and stored nowhere; the config has its hash. When a token is revoked
 or expires, the node cancels its tasks and videos.";
@@ -85,7 +90,12 @@ pub fn main(command: TokenCommand, data_dir: &DataDir) -> anyhow::Result<ExitSta
         TokenCommand::New(token) => create(token, data_dir),
         TokenCommand::Invite { name, url } => invite(&name, url, data_dir),
         TokenCommand::List { json } => list(json, data_dir),
-        TokenCommand::Revoke { name } => revoke(name.token().unwrap_or_default(), data_dir),
+        TokenCommand::Revoke { name } => {
+            let name = name.token().unwrap_or_default();
+            revoke(name, data_dir)?;
+            print(format!("revoked {name}\n").as_bytes()).map(|()| ExitStatus::Done)
+        }
+        TokenCommand::Forget(args) => data::forget(&args, data_dir),
     }
 }
 
@@ -133,6 +143,7 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
             &format_args!("with the secret in a file, its holder runs `{command}`"),
         );
     }
+    data::warn_of_inheritance(name, data_dir);
     Ok(ExitStatus::Done)
 }
 
@@ -154,6 +165,7 @@ fn invite(name: &str, url: Option<String>, data_dir: &DataDir) -> anyhow::Result
     let token = data_dir.add_customer(name)?;
     print(format!("{}\n", Invitation { url, key, token }.link(Invitee::Customer)).as_bytes())?;
     reload(data_dir)?;
+    data::warn_of_inheritance(name, data_dir);
     let next = format!("`node account deposit {name} AMOUNT --reference TEXT` records its payment");
     print_error("note", &format_args!("the link is secret; send it to the customer, and {next}"));
     Ok(ExitStatus::Done)
@@ -185,7 +197,7 @@ fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     table.finish()
 }
 
-fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
     let in_config = token_hashes(&data_dir.config_file(), name);
     let record = |hash: &_| data_dir.record_revocation(hash);
     let recorded = in_config.iter().try_for_each(record);
@@ -217,8 +229,7 @@ fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
             reloaded => _ = reloaded?,
         }
     }
-    print(format!("revoked {name}\n").as_bytes())?;
-    Ok(ExitStatus::Done)
+    Ok(())
 }
 
 fn remove(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {

@@ -14,6 +14,7 @@ use super::account::Account;
 use super::entry::{EntryKind, LedgerEntry};
 use super::keys::ActiveKeys;
 use super::ledger::{Authorship, CHECKPOINT_EVERY, Earned, Ledger, LedgerRecord};
+use super::money::Money;
 use super::price_list::PriceList;
 use super::settings::Storefront;
 
@@ -129,6 +130,13 @@ impl Market {
 
     pub fn account_of(&self, tenant: &Tenant) -> Option<Account> {
         self.accounts.read().get(tenant).cloned()
+    }
+
+    /// Returns the balance of a token's account; `None` unless it has one with entries.
+    pub fn balance_of(&self, tenant: &Tenant) -> Option<Money> {
+        let account = self.account_of(tenant)?;
+        let last = self.ledger.lock().accounts.get(&account)?.last;
+        (last.entries > 0).then_some(last.balance)
     }
 
     /// Returns the accounts of tokens, and those with entries, in order.

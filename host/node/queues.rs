@@ -18,6 +18,15 @@ pub struct Queues {
     pub splits: Arc<SplitQueue>,
 }
 
+const SLICE_TASKS: &str = "accepted";
+
+impl DataDir {
+    /// Returns false only if no token can have stored anything.
+    pub(crate) fn has_served(&self) -> bool {
+        self.state().join(SLICE_TASKS).exists()
+    }
+}
+
 impl Queues {
     pub(super) fn open(
         directory: &DataDir,
@@ -35,7 +44,7 @@ impl Queues {
             clock: system_clock,
         };
         let path = |name| directory.state().join(name);
-        let slices = SliceQueue::open(&path("accepted"), runner.clone(), settings)?;
+        let slices = SliceQueue::open(&path(SLICE_TASKS), runner.clone(), settings)?;
         let work = VideoWork::new(node.batch_runner());
         let videos =
             PartsKind::open_queue(work, path("film-tasks"), runner.clone(), jobs, config.videos)?;

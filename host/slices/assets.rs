@@ -53,6 +53,10 @@ impl UploadedAssets {
         Some(uploaded.asset.clone())
     }
 
+    pub(crate) fn forget(&self, tenant: &Tenant) {
+        self.kept.lock().retain(|(owner, _), _| owner != tenant);
+    }
+
     async fn expire(self: Arc<Self>, key: (Tenant, Digest)) {
         let next_check = || {
             let mut kept = self.kept.lock();

@@ -33,6 +33,7 @@ pub mod assets;
 pub mod handlers;
 /// `SliceService`: what the routes and the web UI need.
 pub mod service;
+pub mod tenant_data;
 pub mod verdict;
 /// Pages and packs of proofs.
 pub mod export;

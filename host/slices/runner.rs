@@ -307,6 +307,13 @@ impl WorkloadRunner {
         self.0.store.iter().flat_map(move |store| store.newest(tenant, before))
     }
 
+    /// Removes all results of a tenant, from the store and from memory.
+    pub(crate) fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
+        let own = self.0.results.iter().filter(|(key, _)| key.0 == *tenant);
+        own.for_each(|(key, _)| self.0.results.invalidate(&*key));
+        self.0.store.iter().try_for_each(|store| store.forget(tenant))
+    }
+
     /// Returns the result under `id` if it is in memory.
     pub fn cached(&self, tenant: &Tenant, id: &SliceId) -> Option<Arc<RunResult>> {
         self.0.in_memory(&(tenant.clone(), id.clone()))

@@ -269,6 +269,17 @@ impl Database {
         self.rebuild_index(&writer.log)
     }
 
+    /// Does the same, and fails if a removed record may stay in the log or the index.
+    pub fn purge(&self) -> Result<(), StorageError> {
+        let generation = self.writer.lock().log.generation;
+        self.shrink()?;
+        if self.writer.lock().log.generation > generation {
+            return Ok(());
+        }
+        let why = "its log cannot be rewritten, and still has removed records; free disk space";
+        Err(of_store(&self.path)(io::Error::other(why)))
+    }
+
     /// Replaces the log by one with only the current records. Queries go on meanwhile.
     fn compact(&self, end: &mut EndFile, writer: &mut LogWriter) -> Result<(), StorageError> {
         self.check()?;

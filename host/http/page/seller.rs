@@ -5,6 +5,7 @@ use axum::extract::State;
 use compute_market::{Account, AccountSummary, Money};
 use maud::{Markup, html};
 use serde::Deserialize;
+use serde_json::{Value, json};
 use utoipa::IntoParams;
 
 use super::accounts::AccountReader;
@@ -35,13 +36,17 @@ pub async fn invite(
     State(state): State<AppState>,
     caller: Caller,
     Parameters(NewCustomer { name, url }): Parameters<NewCustomer>,
-) -> Result<Json<String>, HttpProblem> {
+) -> Result<Json<Value>, HttpProblem> {
     caller.require(Permission::Admin)?;
+    let stores = state.token_data();
     let invite = state.invite.ok_or_else(|| HttpProblem::internal("this node does not serve"))?;
     let key = state.market.signer.public();
     let invited = state.pools.on_disk(&caller.tenant, move || {
         let url = RemoteRecord::new(&url, key)?.url;
-        anyhow::Ok(Invitation { url, key, token: invite(name.trim())? }.link(Invitee::Customer))
+        let name = name.trim();
+        let link = Invitation { url, key, token: invite(name)? }.link(Invitee::Customer);
+        let warnings = stores.data_of(&name.parse()?)?.inheritance(name);
+        anyhow::Ok(json!({ "link": link, "warnings": warnings }))
     });
     invited.await?.map(Json).map_err(|error| HttpProblem::malformed(format!("{error:#}")))
 }

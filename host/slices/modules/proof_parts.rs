@@ -28,7 +28,7 @@ use crate::digest::Digest;
 use crate::job::{JobSpec, Tenant, built_in, successor_of};
 use crate::proof::Job;
 use crate::sandbox::{LimitName, SCRIPT_ASSET};
-use crate::storage::Reserve;
+use crate::storage::{Reserve, StorageError, if_exists};
 
 /// Most prompts and completions that are kept for a tenant, and their longest.
 const TEXTS_MAX: usize = 2_000;
@@ -121,6 +121,13 @@ impl ProofParts {
                 let _ = folder.keep(&Digest::of(text), text, self.reserve_for(tenant));
             }
         }
+    }
+
+    /// Removes all texts of a tenant.
+    pub(crate) fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
+        self.tenants.lock().remove(tenant);
+        let remove = |kind| if_exists(fs::remove_dir_all(self.folder(kind, tenant))).map(drop);
+        BY_TENANT.into_iter().try_for_each(remove).map_err(StorageError::at(&self.directory))
     }
 
     fn keep_module(&self, job: &Job) {

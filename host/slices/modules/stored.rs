@@ -275,7 +275,11 @@ impl StoredModules {
         self.remove_of(key, Some(&tenant_of(by)))
     }
 
-    fn remove_of(&self, key: &ModuleKey, by: Option<&Tenant>) -> Result<bool, StoredError> {
+    pub(crate) fn remove_of(
+        &self,
+        key: &ModuleKey,
+        by: Option<&Tenant>,
+    ) -> Result<bool, StoredError> {
         self.change(|index| {
             let digest = self.find(key)?;
             let not_found = || StoredError::NotFound(key.clone());
@@ -322,6 +326,14 @@ impl StoredModules {
                 index.insert(digest, bytes, Some(record), None);
             }
             Ok(is_removed)
+        })
+    }
+
+    /// Returns the modules that a tenant has added.
+    pub(crate) fn added_by(&self, tenant: &Tenant) -> Result<Vec<Digest>, StoredError> {
+        self.read_index(|index| {
+            let own = index.modules().filter(|(_, module)| module.adders().contains(tenant));
+            own.map(|(digest, _)| *digest).collect()
         })
     }
 

@@ -286,6 +286,16 @@ impl ProofStore {
         self.table()?.mark(tenant, proofs, mark)
     }
 
+    pub(crate) fn count(&self, tenant: &Tenant) -> Result<usize, StorageError> {
+        self.table()?.count(tenant)
+    }
+
+    pub(super) fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
+        let table = self.table()?;
+        self.remove_list()?;
+        table.forget(tenant)
+    }
+
     /// Returns the tenants that have had proofs since the store was opened.
     pub(crate) fn tenants(&self) -> Result<HashSet<Tenant>, StorageError> {
         self.table()?.tenants()

@@ -22,6 +22,12 @@ pub trait ListedKind: TaskKind {
     /// own, newest first. The numbers are below `before`.
     fn ended(&self, tenant: &Tenant, before: u64, max: usize) -> Vec<(u64, TaskId)>;
 
+    /// Also counts those with a run of their own.
+    fn count_ended(&self, tenant: &Tenant) -> usize;
+
+    /// Removes all ended tasks of `tenant`, also from the files.
+    fn forget_ended(&self, tenant: &Tenant) -> Result<(), TaskStoreError>;
+
     fn workload(task: &Self::Task) -> Workload;
 
     fn file_name(_task: &Self::Task) -> Option<String> {
@@ -118,6 +124,12 @@ pub trait AnyQueue: Send + Sync {
     /// See [`Queue::cancel_all_but`].
     fn cancel_others(self: Arc<Self>, kept: HashSet<Tenant>) -> StoreFuture<usize>;
 
+    /// Counts the tasks in any state.
+    fn count(&self, tenant: &Tenant) -> usize;
+
+    /// See [`ListedKind::forget_ended`].
+    fn forget_ended(&self, tenant: &Tenant) -> Result<(), TaskStoreError>;
+
     /// See [`Queue::work`].
     fn work_until(self: Arc<Self>, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()>;
 }
@@ -200,6 +212,14 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         async move { self.cancel_all_but(&kept).await }.boxed()
     }
 
+    fn count(&self, tenant: &Tenant) -> usize {
+        self.live(|owner| owner == tenant).len() + self.kind().count_ended(tenant)
+    }
+
+    fn forget_ended(&self, tenant: &Tenant) -> Result<(), TaskStoreError> {
+        self.kind().forget_ended(tenant)
+    }
+
     fn work_until(self: Arc<Self>, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
         async move { self.work(stop).await }.boxed()
     }
@@ -234,6 +254,14 @@ impl ListedTask {
 impl ListedKind for SliceKind {
     fn ended(&self, tenant: &Tenant, before: u64, max: usize) -> Vec<(u64, TaskId)> {
         self.store.failed(tenant, before, max)
+    }
+
+    fn count_ended(&self, tenant: &Tenant) -> usize {
+        self.store.count_ended(tenant)
+    }
+
+    fn forget_ended(&self, tenant: &Tenant) -> Result<(), TaskStoreError> {
+        self.store.forget_ended(tenant)
     }
 
     fn workload(task: &Task) -> Workload {

@@ -393,9 +393,31 @@ impl TaskStore {
     /// their output files. Makes one change for each eviction: usually there is none or one. These
     /// share a flush with the change `before` them.
     fn evict_over_quota(&self, before: Change) -> Result<Vec<TaskId>, TaskStoreError> {
-        let next = |index: &TaskIndex| {
+        self.evict(before, |index| {
             index.retention.next_victim(self.quota.finished_max, self.quota.outputs_bytes_max)
-        };
+        })
+    }
+
+    pub fn count_ended(&self, tenant: &Tenant) -> usize {
+        self.index.lock().retention.newest_first(tenant, u64::MAX).count()
+    }
+
+    /// Removes all ended tasks of a tenant, also from the files.
+    pub fn forget_ended(&self, tenant: &Tenant) -> Result<(), TaskStoreError> {
+        let evicted = self.evict(self.database.latest_change(), |index| {
+            let (number, entry) = index.retention.newest_first(tenant, u64::MAX).next()?;
+            let (entry, owner) = (entry.clone(), tenant.clone());
+            Some(Eviction { what: Evicted::Entry, entry, owner, number })
+        })?;
+        evicted.iter().try_for_each(|id| blob::remove(&self.files_directory(), id, &ALL))?;
+        Ok(self.database.purge()?)
+    }
+
+    fn evict(
+        &self,
+        before: Change,
+        next: impl Fn(&TaskIndex) -> Option<Eviction<Tenant, EndedTask>>,
+    ) -> Result<Vec<TaskId>, TaskStoreError> {
         let (mut evicted, mut changes) = (Vec::new(), vec![before]);
         while next(&self.index.lock()).is_some() {
             let evict = |index: &TaskIndex, change: &mut TaskChange| {

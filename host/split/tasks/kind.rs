@@ -313,6 +313,15 @@ impl<W: PartsWork> ListedKind for PartsKind<W> {
         self.store.ended(tenant, before, max)
     }
 
+    fn count_ended(&self, tenant: &Tenant) -> usize {
+        self.ended(tenant, u64::MAX, usize::MAX).len()
+    }
+
+    fn forget_ended(&self, tenant: &Tenant) -> Result<(), TaskStoreError> {
+        let ended = self.ended(tenant, u64::MAX, usize::MAX);
+        Ok(ended.iter().try_for_each(|(_, id)| self.store.remove(id))?)
+    }
+
     fn workload(task: &PartsTask<W::Request>) -> Workload {
         W::workload(&task.request)
     }

@@ -35,7 +35,7 @@ fn an_invitation_works_for_a_remote_and_a_browser() {
     let node = &seller.node;
     let invite = format!("POST /page/invitation?name=lab&url={}/", node.url());
     seller.send(&invite, &[], "").is_error(403, "forbidden");
-    let of_page = seller.send_as_staff(&invite, "").json().as_str().unwrap().to_owned();
+    let of_page = seller.send_as_staff(&invite, "").json()["link"].as_str().unwrap().to_owned();
     seller.send_as_staff(&invite, "").is_error(422, "malformed");
     let of_command = node.here.run("token invite cafe").stdout;
     let buyer = Workplace::new();

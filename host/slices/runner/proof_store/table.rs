@@ -242,6 +242,35 @@ impl ProofTable {
         self.database.shrink()
     }
 
+    pub fn count(&self, tenant: &Tenant) -> Result<usize, StorageError> {
+        Ok(self.next.lock().retention(&self.database)?.newest_first(tenant, u64::MAX).count())
+    }
+
+    /// Removes all of a tenant, also from the files.
+    pub fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
+        let mut next = self.next.lock();
+        let own = next.retention(&self.database)?.newest_first(tenant, u64::MAX);
+        let numbers: Vec<u64> = own.map(|(number, ())| number).collect();
+        // The retention stays away if a write fails.
+        let mut retention = next.retention.take().unwrap_or_default();
+        for numbers in numbers.chunks(AT_ONCE) {
+            let mut batch = WriteBatch::default();
+            for &number in numbers {
+                if let Some(name) = self.database.get(&sequence_key(number))? {
+                    batch.remove(proof_key(&name));
+                }
+                remove_numbered(&mut batch, number);
+                let freed = retention.remove(tenant, number, Evicted::Entry);
+                logs::remove(&mut batch, number, freed.bytes);
+            }
+            self.database.apply(batch)?;
+        }
+        next.retention = Some(retention);
+        next.tenants.remove(tenant);
+        drop(next);
+        self.database.purge()
+    }
+
     /// Writes the proofs and evicts what exceeds the limit, in one batch. Also returns the next
     /// sequence number.
     fn insert_batch<'a, P: Into<NewRecord<'a>> + Copy>(
