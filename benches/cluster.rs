@@ -107,6 +107,7 @@ impl Front {
             referee: Referee::new(runner.auditor().unwrap(), reader, verifier),
             audit_one_in: 0,
             expelled: here.path("expelled"),
+            results: runner.stored_results(),
             price_max: None,
             on_ask: Box::new(|_, _| {}),
         };

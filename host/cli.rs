@@ -201,7 +201,7 @@ pub fn main() -> ExitCode {
         NodeCommand::Work(Deferred(args)) => work::work(&args, &data_dir),
         NodeCommand::Cluster(Deferred(command)) => {
             let missing = || format!("no node serves `{}`", data_dir.path().display());
-            cluster::main(command, || {
+            cluster::main(command, &data_dir.state(), || {
                 BlockingClient::running(&data_dir.state())?.with_context(missing)
             })
         }

@@ -162,6 +162,7 @@ fn coordinator_parts(
         referee: Referee::new(runner.auditor()?, reader, verifier),
         audit_one_in: config.cluster.audit_one_in,
         expelled: data_dir.state().join("expelled"),
+        results: runner.stored_results(),
         price_max: config.cluster.price_max,
         on_ask: Box::new(move |owner, price| {
             prices.record_ask(&owner.to_string(), price, system_clock());

@@ -14,6 +14,7 @@ use super::fleet::WaitingSlices;
 use super::routes::{ExpelOwner, ExplainTask, ReadmitOwner, ShowCluster};
 use super::setup::{CERTIFICATE_FILE, KEY_FILE, NewCluster, invite};
 use super::status::ClusterStatus;
+use super::withdrawn;
 use crate::base::private_file;
 use crate::base::program;
 use crate::base::quantity::{counts, duration};
@@ -57,8 +58,16 @@ pub enum ClusterCommand {
         #[arg(value_parser = counts::<u32>(1..=ACCESS_DAYS_MAX.into()))]
         days: Option<u32>,
     },
-    /// Give no more slices to the machines of an owner
+    /// Give no more slices to the machines of an owner; withdraw and list their unchecked results
     Expel(ExpelOwner),
+    /// List the withdrawn results: owner, the buyer's token, slice id, and the member's proof
+    Withdrawn {
+        /// Only those of this owner
+        owner: Option<OwnerName>,
+        /// Print one JSON object a line instead
+        #[arg(long)]
+        json: bool,
+    },
     /// Give slices to the machines of an expelled owner again
     Readmit(ReadmitOwner),
     /// Say why a task has not ended
@@ -91,6 +100,7 @@ fn lifetime(text: &str) -> Result<Duration, String> {
 /// Executes a command. `open` returns the API of the running node.
 pub fn main(
     command: ClusterCommand,
+    state: &Path,
     open: impl FnOnce() -> anyhow::Result<BlockingClient>,
 ) -> anyhow::Result<ExitStatus> {
     match command {
@@ -112,7 +122,13 @@ pub fn main(
             let program = program::name();
             print(format!("{program} work --join {}\n", file.display()).as_bytes())?;
         }
-        ClusterCommand::Expel(expel) => open()?.call(&expel)?,
+        ClusterCommand::Expel(expel) => {
+            open()?.call(&expel)?;
+            return withdrawn::list(state, Some(&expel.owner), false);
+        }
+        ClusterCommand::Withdrawn { owner, json } => {
+            return withdrawn::list(state, owner.as_ref(), json);
+        }
         ClusterCommand::Readmit(readmit) => open()?.call(&readmit)?,
         ClusterCommand::Status { json } => {
             let status = open()?.call(&ShowCluster {})?;
@@ -194,6 +210,9 @@ fn text(status: &ClusterStatus) -> String {
     }
     for (owner, reason) in &status.expelled {
         text.push_str(&format!("expelled {}\n", printable(&format!("{owner}: {reason}"))));
+    }
+    if !status.expelled.is_empty() {
+        text.push_str(&program::named("         `node cluster withdrawn` lists their results\n"));
     }
     text
 }

@@ -38,6 +38,7 @@ use super::sent_run::{MemberEnd, SHORT_BYTES, SentRun};
 use super::status::{ClusterCounts, ClusterStatus};
 use super::store::ContentStore;
 use crate::base::random::{random_below, random_bytes};
+use crate::base::storage::StorageError;
 use crate::base::time::millis;
 use crate::digest::Digest;
 use crate::job::{OwnerName, RunRequest};
@@ -45,7 +46,7 @@ use crate::key::Signer;
 use crate::limits::Limits;
 use crate::modules::Modules;
 use crate::proof::{Blob, SliceProof, profile};
-use crate::runner::Earnings;
+use crate::runner::{Earnings, StoredResults};
 use crate::sandbox::WorldSettings;
 
 /// Longest wait until a member accepts a batch.
@@ -69,6 +70,7 @@ pub struct Coordinator {
     /// One result in so many is audited; 0 audits none.
     audit_one_in: u64,
     expelled: ExpelledOwners,
+    results: StoredResults,
     next_slice: AtomicU64,
     counts: Mutex<ClusterCounts>,
     on_ask: OnAsk,
@@ -95,6 +97,7 @@ pub struct CoordinatorParts {
     pub audit_one_in: u64,
     /// Directory of the evidence against expelled owners.
     pub expelled: PathBuf,
+    pub results: StoredResults,
     /// Highest price for 10^9 gas at which members get work.
     pub price_max: Option<u64>,
     pub on_ask: OnAsk,
@@ -113,12 +116,13 @@ impl Coordinator {
             referee,
             audit_one_in,
             expelled,
+            results,
             price_max,
             on_ask,
         } = parts;
         let expelled = ExpelledOwners::new(expelled);
         let failed = |error: io::Error| ConnectionError(error.to_string());
-        Ok(Arc::new(Self {
+        let coordinator = Self {
             id: NodeId::new(random_bytes().map_err(failed)?),
             connection: access.connect("node serve").await?,
             servers: access.servers.clone(),
@@ -133,10 +137,14 @@ impl Coordinator {
             on_ask,
             fleet: Mutex::new(FleetState::new(expelled.read().map_err(failed)?, price_max)),
             expelled,
+            results,
             last_content: Mutex::default(),
             changed: Notify::new(),
             cores: watch::Sender::new(0),
-        }))
+        };
+        // A crash may have interrupted an expulsion. The log has an error.
+        let _ = coordinator.withdraw_results();
+        Ok(Arc::new(coordinator))
     }
 
     pub fn counts(&self) -> ClusterCounts {
@@ -157,13 +165,38 @@ impl Coordinator {
         }
     }
 
-    /// Gives no more work to the members of an owner, until the owner is readmitted.
-    pub(crate) fn expel(&self, owner: &OwnerName, reason: &str, evidence: Option<&SliceProof>) {
+    /// Gives no more work to the members of an owner, until the owner is readmitted, and withdraws
+    /// their unchecked results. Blocks the thread.
+    pub(crate) fn expel(
+        &self,
+        owner: &OwnerName,
+        reason: &str,
+        evidence: Option<&SliceProof>,
+    ) -> Result<(), StorageError> {
         tracing::error!(%owner, "expelled an owner from the cluster: {reason}");
         if let Err(error) = self.expelled.add(owner, reason, evidence) {
             tracing::error!(%owner, "the owner is expelled until the next start only: {error}");
         }
         self.fleet.lock().expel(owner.clone(), reason.to_owned());
+        self.withdraw_results()
+    }
+
+    fn withdraw_results(&self) -> Result<(), StorageError> {
+        let expelled = Vec::from_iter(self.fleet.lock().expelled().keys().cloned());
+        let withdrawn = self.results.withdraw(&expelled);
+        match &withdrawn {
+            Ok(0) => {}
+            Ok(count) => tracing::warn!(
+                count,
+                "withdrew the unchecked results of an expelled owner; `node cluster withdrawn` \
+                lists them with their buyers"
+            ),
+            Err(error) => tracing::error!(
+                "cannot withdraw the results of an expelled owner: {error}; repeat `node cluster \
+                expel`"
+            ),
+        }
+        withdrawn.map(drop)
     }
 
     /// Gives work to the members of an expelled owner again.

@@ -50,7 +50,10 @@ impl ExpelledOwners {
         private_file::make_directory(&directory)?;
         if let Some(proof) = evidence {
             let file = directory.join(format!("{}.proof", proof.claim_digest()));
-            private_file::replace(&file, &proof.to_bytes())?;
+            // A later dispute may have only the node's signature of this claim.
+            if !file.exists() {
+                private_file::replace(&file, &proof.to_bytes())?;
+            }
         }
         private_file::replace(&directory.join(REASON), format!("{reason}\n").as_bytes())
     }

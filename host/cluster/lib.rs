@@ -27,6 +27,7 @@ mod setup;
 mod metrics;
 mod routes;
 mod page;
+mod withdrawn;
 pub mod command_line;
 
 pub use self::access::ClusterAccess;

@@ -32,9 +32,8 @@ impl Referee {
         Self { auditor, reader, verifier, permits }
     }
 
-    /// Runs a job again. Returns whether the proof's claim is that of the run. A run that fails
-    /// contradicts nothing.
-    pub async fn audit(&self, contents: &RunContents, proof: &SliceProof) -> bool {
+    /// Runs a job again. Returns whether the proof's claim is that of the run; `None` if it fails.
+    pub async fn audit(&self, contents: &RunContents, proof: &SliceProof) -> Option<bool> {
         let options = RunOptions {
             id: Some(contents.id.clone()),
             reuse: Reuse::Never,
@@ -43,10 +42,10 @@ impl Referee {
         };
         let request = RunRequest { options, ..(*contents.request).clone() };
         match self.auditor.run(request).await {
-            Ok(own) => own.result.proof.claim() == proof.claim(),
+            Ok(own) => Some(own.result.proof.claim() == proof.claim()),
             Err(error) => {
                 tracing::warn!("cannot audit a slice: {error}");
-                true
+                None
             }
         }
     }

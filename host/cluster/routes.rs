@@ -40,7 +40,7 @@ impl Operation for ShowCluster {
 #[derive(Args, Serialize, Deserialize)]
 pub struct ExpelOwner {
     /// The owner of the machines, as `status` shows it
-    owner: OwnerName,
+    pub(crate) owner: OwnerName,
     /// Reason, which `status` shows
     #[arg(long, default_value = "by the node's owner")]
     reason: String,
@@ -106,7 +106,7 @@ async fn expel(
     Json(ExpelOwner { owner, reason }): Json<ExpelOwner>,
 ) -> Result<Json<()>, HttpProblem> {
     let cluster = service.cluster()?;
-    block_in_place(|| cluster.expel(&owner, &reason, None));
+    block_in_place(|| cluster.expel(&owner, &reason, None))?;
     Ok(Json(()))
 }
 

@@ -52,6 +52,11 @@ pub enum DisputeVerdict {
 }
 
 impl Market {
+    /// Returns the owners whose members have earned for a sold result.
+    pub fn authors(&self, claim: &Digest) -> Vec<String> {
+        self.ledger.lock().authors(claim).into_iter().map(|author| author.owner).collect()
+    }
+
     /// Returns whether a dispute has refuted a claim.
     pub fn is_refuted(&self, claim: &Claim) -> bool {
         let books = self.ledger.lock();
@@ -76,10 +81,8 @@ impl Dispute {
         self.verdict()?.map(|verdict| self.ruling(verdict, None)).transpose()
     }
 
-    /// Returns the owners whose members have earned for the result.
     pub fn authors(&self) -> Vec<String> {
-        let books = self.order.market.ledger.lock();
-        books.authors(&self.claim).into_iter().map(|author| author.owner).collect()
+        self.order.market.authors(&self.claim)
     }
 
     /// Records the verdict durably. If another dispute has ended first, returns its ruling.

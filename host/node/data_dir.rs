@@ -17,6 +17,7 @@
 //! | `state/parts/`                  | what proofs name by digest (`modules`)          |
 //! | `state/node.key`, `state/keys/` | the node's keys, and trusted ones (`key::ring`) |
 //! | `state/expelled/`               | evidence against members (`cluster::expelled`)  |
+//! | `state/withdrawn/`              | their unchecked results (`runner::withdrawal`)  |
 //! | `state/remotes/`                | other nodes, with tokens (`interface::remote`)  |
 //! | `state/revoked/`                | hashes of revoked tokens (`node::tokens`)       |
 //! | `state/required/`               | what must not be missing (`node::required`)     |

@@ -16,10 +16,12 @@ mod billing;
 mod observation;
 mod proof_store;
 mod signed_proofs;
+mod withdrawal;
 mod proof_writer;
 mod cluster;
 mod backlog;
 mod execute;
+mod contradiction;
 mod attempt;
 mod streaming_run;
 
@@ -58,6 +60,8 @@ pub use self::streaming_run::StreamingRun as HeardRun;
 pub use self::streaming_run::{RunPart, StreamingRun};
 use self::threads::SliceThreads;
 pub use self::threads::ThreadsError;
+#[doc(hidden)]
+pub use self::withdrawal::{StoredResults, WithdrawnResult};
 use crate::base::process::cores;
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::{Digest, HashThreads};
@@ -410,6 +414,11 @@ enum RunStep {
     Done(Result<RunAnswer, RunError>),
     /// Another machine is to run the guest.
     Cluster(Box<ClusterStep>),
+    /// The run has another result than the stored one. `new` is present if members have run it.
+    Contradicted {
+        id: SliceId,
+        new: Option<Box<RunResult>>,
+    },
     /// Another caller already makes this result. While the caller waits for it, the slice and the
     /// thread are released.
     JoinedAnother {

@@ -5,8 +5,9 @@ use std::num::{NonZeroU8, NonZeroU64};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::{oneshot, watch};
+use tokio::task::block_in_place;
 
 use super::Coordinator;
 use crate::base::random::random_below;
@@ -47,12 +48,12 @@ impl Coordinator {
     }
 
     async fn run_at_one(&self, contents: Arc<RunContents>) -> ClusterAnswer {
-        let (owner, result) = match self.run_copy(contents.clone(), None).await {
+        let (owner, mut result) = match self.run_copy(contents.clone(), None).await {
             MemberEnd::Ran { owner, result } => (owner, result),
             // A member's clock is not trusted. If this node runs the slice, its own clock decides.
             MemberEnd::Deadline | MemberEnd::Declined => return ClusterAnswer::Declined,
         };
-        if !self.passes_audit(&contents, &result.proof).await {
+        if !self.passes_audit(&contents, &mut result).await {
             self.judge(&contents, Results::from([(owner, result)])).await;
             // This node's own result counts.
             return ClusterAnswer::Declined;
@@ -79,8 +80,8 @@ impl Coordinator {
             let mut claims = results.values().map(|result| result.proof.claim());
             let first = claims.next();
             let agree = claims.all(|claim| Some(claim) == first);
-            let is_believed = match results.values().next() {
-                Some(result) if agree => self.passes_audit(&contents, &result.proof).await,
+            let is_believed = match results.values_mut().next() {
+                Some(result) if agree => self.passes_audit(&contents, result).await,
                 first => first.is_none(),
             };
             if !is_believed {
@@ -117,7 +118,7 @@ impl Coordinator {
     }
 
     /// Audits some results. Returns false if this node has another result.
-    async fn passes_audit(&self, contents: &RunContents, proof: &SliceProof) -> bool {
+    async fn passes_audit(&self, contents: &RunContents, result: &mut RunResult) -> bool {
         // A client can have more results audited than the config says, and not fewer.
         let wanted = contents.request.options.policy.audit_one_in.map(NonZeroU64::get);
         let one_in = wanted.into_iter().chain([self.audit_one_in]).filter(|one_in| *one_in > 0);
@@ -125,7 +126,8 @@ impl Coordinator {
         if random_below(usize::try_from(one_in).unwrap_or(usize::MAX)) != 0 {
             return true;
         }
-        let is_true = self.referee.audit(contents, proof).await;
+        let Some(is_true) = self.referee.audit(contents, &result.proof).await else { return true };
+        result.is_audited = is_true;
         let mut counts = self.counts.lock();
         match is_true {
             true => counts.audited_true += 1,
@@ -142,7 +144,7 @@ impl Coordinator {
         for ((owner, result), finding) in results.into_iter().zip(findings) {
             match finding {
                 Finding::True => drop(believed.insert(owner, result)),
-                Finding::False(why) => self.blame(&owner, &result.proof, &why),
+                Finding::False(why) => block_in_place(|| self.blame(&owner, &result.proof, &why)),
                 Finding::Unknown(why) => {
                     tracing::error!(%owner, "members disagree, and nobody is to blame: {why}");
                 }
@@ -195,6 +197,24 @@ impl ClusterRunner for Coordinator {
 
     fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
         let reason = format!("its member signed a false result of `{}`: {why}", proof.slice_id());
-        self.expel(owner, &reason, Some(proof));
+        // The log has the error.
+        let _ = self.expel(owner, &reason, Some(proof));
+    }
+
+    fn has_expelled(&self, owner: &OwnerName) -> bool {
+        self.fleet.lock().expelled().contains_key(owner)
+    }
+
+    fn refute(&self, run: ClusterRun, proof: SliceProof) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async {
+            match self.referee.judge(Arc::new(run.into()), vec![proof]).await.pop()? {
+                Finding::True => None,
+                Finding::False(why) => Some(why),
+                Finding::Unknown(why) => {
+                    tracing::error!("two runs disagree, and nobody is to blame: {why}");
+                    None
+                }
+            }
+        })
     }
 }

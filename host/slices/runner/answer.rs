@@ -53,6 +53,9 @@ pub struct RunResult {
     /// The proof of the member that ran the slice, once this node has signed `proof`.
     #[doc(hidden)]
     pub member_proof: Option<Box<SliceProof>>,
+    /// Whether this node has confirmed the result of a member by a run of its own.
+    #[doc(hidden)]
+    pub is_audited: bool,
     /// Digest of the job: of everything that decides the result.
     pub(super) job: Digest,
 }
@@ -165,6 +168,7 @@ impl RunResult {
             agreement: None,
             pay: Vec::new(),
             member_proof: None,
+            is_audited: false,
             job: proof.job().digest(),
             proof,
         }
@@ -232,6 +236,7 @@ impl UnsignedResult {
             agreement: None,
             pay: Vec::new(),
             member_proof: None,
+            is_audited: false,
             job: self.job,
         }
     }

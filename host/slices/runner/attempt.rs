@@ -14,6 +14,7 @@ use super::execute::CallerLink;
 use super::proof_writer::PendingReply;
 use super::single_flight::FlightRole;
 use super::{RunStep, RunnerCore, WorkloadRunner};
+use crate::base::blocking::blocking;
 use crate::job::{COPIED_BYTES_MAX, JobError, Placement, Reuse, RunOptions, RunRequest, SliceId};
 use crate::proof::Blob;
 use crate::sandbox::examine::with_timeout_log;
@@ -83,17 +84,24 @@ impl WorkloadRunner {
                 Some(()) = moved, if place == RunPlace::Here => continue,
             };
             drop(queued);
-            match step {
-                RunStep::Done(result) => return result,
-                RunStep::Cluster(step) => {
-                    let Some(cluster) = cluster else { continue };
-                    match step.finish(self.0.clone(), &**cluster, progress, bill.as_deref()).await {
-                        Some(result) => return result,
-                        // A run that has only lost its members may go to later ones.
-                        None => was_declined = cluster.is_ready_for(&request),
-                    }
+            let step = match (step, cluster) {
+                (RunStep::Cluster(step), Some(cluster)) => {
+                    step.finish(self.0.clone(), &**cluster, progress, bill.as_deref()).await
                 }
-                RunStep::JoinedAnother { id, job, mut follower } => {
+                (step, _) => Some(step),
+            };
+            match step {
+                Some(RunStep::Done(result)) => return result,
+                // A run that has only lost its members may go to later ones.
+                None | Some(RunStep::Cluster(_)) => {
+                    was_declined = cluster.is_some_and(|cluster| cluster.is_ready_for(&request));
+                }
+                Some(RunStep::Contradicted { id, new }) => {
+                    let (core, request) = (self.0.clone(), request.clone());
+                    let settled = blocking(move || core.settle_contradiction(&request, id, new));
+                    settled.await.map_err(|_| RunError::Lost)??;
+                }
+                Some(RunStep::JoinedAnother { id, job, mut follower }) => {
                     let Some(answer) = follower.wait().await else { continue };
                     let was_run = answer.source == CacheSource::Run;
                     let answer =

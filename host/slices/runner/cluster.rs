@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use compute_market::Bill;
+use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 
 use super::active_runs::RunProgress;
@@ -14,6 +15,7 @@ use super::proof_writer::PendingReply;
 use super::single_flight::Leader;
 use super::threads::SliceThreads;
 use super::{Capacity, ResultKey, RunStep, RunnerCore, ThreadsError, WAITING_MAX, WorkloadRunner};
+use crate::base::blocking::blocking;
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::Digest;
 use crate::job::{OpenSlice, OwnerName, Placement, RunRequest, SliceId, Tenant};
@@ -70,6 +72,17 @@ pub trait ClusterRunner: Send + Sync {
 
     /// Gives no more work to the machines of an owner, because one has signed a false proof.
     fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
+
+    #[doc(hidden)]
+    fn has_expelled(&self, _owner: &OwnerName) -> bool {
+        false
+    }
+
+    /// Returns the reason if independent engines show that the proof of a run is false.
+    #[doc(hidden)]
+    fn refute(&self, _run: ClusterRun, _proof: SliceProof) -> BoxFuture<'_, Option<String>> {
+        Box::pin(async { None })
+    }
 }
 
 /// Threads that open the slices for other machines, so that these wait for no guest of this one.
@@ -161,22 +174,34 @@ impl ClusterStep {
         cluster: &dyn ClusterRunner,
         progress: &RunProgress,
         bill: Option<&Bill>,
-    ) -> Option<Result<RunAnswer, RunError>> {
+    ) -> Option<RunStep> {
         let Self { run, leader, known, pins } = self;
+        let failed = |error| Some(RunStep::Done(Err(error)));
         let file_name = run.request.slice.file_name();
         let result = match cluster.run(run).await {
             ClusterAnswer::Ran(result) => result,
-            ClusterAnswer::Deadline => return Some(Err(SandboxError::Deadline.into())),
-            ClusterAnswer::TooFewOwners => return Some(Err(RunError::TooFewOwners)),
+            ClusterAnswer::Deadline => return failed(SandboxError::Deadline.into()),
+            ClusterAnswer::TooFewOwners => return failed(RunError::TooFewOwners),
             ClusterAnswer::Declined => return None,
         };
         progress.gas_counter().store(result.proof.claim().gas(), Ordering::Relaxed);
         let (reply, step) = oneshot::channel();
-        let reply = PendingReply { core, leader, reply, pins, file_name };
+        let owners = Vec::from_iter(result.pay.iter().map(|pay| pay.owner.clone()));
+        let (tenant, id) = leader.key().clone();
+        let reply = PendingReply { core: core.clone(), leader, reply, pins, file_name };
         reply.persist_and_send(result.into(), known, bill);
-        match step.await {
-            Ok(RunStep::Done(result)) => Some(result),
-            _ => Some(Err(RunError::Lost)),
+        let Ok(step) = step.await else { return failed(RunError::Lost) };
+        // An expulsion has missed a result that was not stored yet.
+        if !owners.is_empty() && owners.iter().all(|owner| cluster.has_expelled(owner)) {
+            let withdraw = move || {
+                let result = core.member_result(&tenant, &id)?;
+                let suspect = result.filter(|it| it.is_suspect(|owner| owners.contains(owner)));
+                core.withdraw(&tenant, Vec::from_iter(suspect))
+            };
+            if let Ok(Err(error)) = blocking(withdraw).await {
+                return failed(error.into());
+            }
         }
+        Some(step)
     }
 }

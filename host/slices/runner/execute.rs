@@ -79,9 +79,12 @@ impl RunnerCore {
             },
             (None, None) => None,
         };
-        // A new run replaces a result that a dispute has refuted.
+        // A new run replaces a result that a dispute has refuted, or that is withdrawn.
         let is_refuted = |claim| self.billing.get().is_some_and(|it| it.market.is_refuted(claim));
-        if known.as_ref().is_some_and(|answer| is_refuted(answer.result.claim())) {
+        if let Some(RunAnswer { result, .. }) = &known
+            && (is_refuted(result.claim())
+                || result.member_proof.is_some() && self.is_withdrawn(tenant, id)?)
+        {
             return Ok(None);
         }
         known

@@ -182,9 +182,8 @@ impl ProofStore {
             let recent = beside.recent.proofs();
             let tenants: Vec<Tenant> = recent.iter().map(|one| tenant_in(&one.name)).collect();
             let new = recent.iter().zip(&tenants).map(|(recent, tenant)| NewRecord {
-                new: NewProof { log: &recent.log, ..(tenant, &recent.proof).into() },
-                member_proof: None,
                 file_name: recent.file_name.as_deref(),
+                ..NewProof { log: &recent.log, ..(tenant, &recent.proof).into() }.into()
             });
             table.insert(&new.collect::<Vec<_>>())?;
             beside.recent.remove().map_err(StorageError::at(&self.path))?;
@@ -268,6 +267,10 @@ impl ProofStore {
             Some(recent) => Ok(recent.and_then(|recent| recent.file_name)),
             None => self.table()?.file_name(tenant, id),
         }
+    }
+
+    pub(super) fn directory(&self) -> &Path {
+        self.path.parent().unwrap_or(&self.path)
     }
 
     pub(crate) fn note(&self, tenant: &Tenant, id: &SliceId) -> Result<RunNote, StorageError> {
@@ -358,7 +361,7 @@ impl ProofStore {
     fn insert_beside(&self, proofs: &[NewRecord<'_>]) -> Result<bool, StorageError> {
         let beside = &mut *self.beside.lock();
         let Some(names) = &beside.names else { return Ok(false) };
-        let recent = proofs.iter().map(|NewRecord { new, member_proof, file_name }| {
+        let recent = proofs.iter().map(|NewRecord { new, member_proof, file_name, .. }| {
             let NewProof { tenant, proof, agreement, log } = *new;
             let name = name(tenant, proof.slice_id());
             let is_plain = member_proof.is_none() && agreement.is_none() && !names.may_have(&name);

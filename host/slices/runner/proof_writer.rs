@@ -66,8 +66,14 @@ impl PendingReply {
         bill: Option<&Bill>,
     ) {
         if known.as_ref().is_some_and(|known| known.result.claim() != result.claim()) {
-            let (_, id) = self.leader.key().clone();
-            return self.send(Err(RunError::NotReproduced(id)));
+            let Self { core, leader, reply, .. } = self;
+            let (_, id) = leader.key().clone();
+            drop((core, leader));
+            let new = match result {
+                FinishedResult::Own(_) => None,
+                FinishedResult::Cluster(result) => Some(Box::new(result)),
+            };
+            return drop(reply.send(RunStep::Contradicted { id, new }));
         }
         if let Some(Err(error)) = bill.map(|bill| bill.cover(result.claim())) {
             return self.send(Err(error.into()));
@@ -263,6 +269,8 @@ fn finish(finished: Vec<FinishedRun>) {
             },
             member_proof: result.member_proof.as_deref(),
             file_name: reply.file_name.as_deref(),
+            author: result.pay.first().map(|pay| &pay.owner),
+            is_audited: result.is_audited,
         })
         .collect();
     // The earnings come first: after a crash between both writes, a slice runs and earns again.

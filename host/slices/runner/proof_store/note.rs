@@ -3,10 +3,15 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-#[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
+use crate::job::OwnerName;
+
+#[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct RunNote {
     pub mark: Option<RunMark>,
+    /// The owner of the member that ran it.
+    pub author: Option<OwnerName>,
+    pub is_audited: bool,
 }
 
 /// The reason why a run is no success, whatever its outcome.
@@ -15,6 +20,7 @@ pub struct RunNote {
 pub enum RunMark {
     Failed,
     Refused,
+    Withdrawn,
 }
 
 impl RunMark {
@@ -22,6 +28,7 @@ impl RunMark {
         match self {
             Self::Failed => "failed",
             Self::Refused => "refused",
+            Self::Withdrawn => "withdrawn",
         }
     }
 
@@ -29,6 +36,7 @@ impl RunMark {
         match self {
             Self::Failed => "the code of the cell ended with an error",
             Self::Refused => "the changes of the cell were not applied",
+            Self::Withdrawn => "the member that ran it is no longer trusted; run it again",
         }
     }
 }

@@ -4,6 +4,7 @@
 //! the node's proof come before theirs. Releases up to 0.4.0 stored only theirs.
 
 use super::NewProof;
+use crate::job::OwnerName;
 use crate::proof::{Agreement, SliceProof};
 
 const MAGIC: &[u8; 8] = b"SLCNODE1";
@@ -13,11 +14,19 @@ pub struct NewRecord<'a> {
     pub new: NewProof<'a>,
     pub member_proof: Option<&'a SliceProof>,
     pub file_name: Option<&'a str>,
+    pub author: Option<&'a OwnerName>,
+    pub is_audited: bool,
 }
 
 impl<'a, P: Into<NewProof<'a>>> From<P> for NewRecord<'a> {
     fn from(new: P) -> Self {
-        Self { new: new.into(), member_proof: None, file_name: None }
+        Self {
+            new: new.into(),
+            member_proof: None,
+            file_name: None,
+            author: None,
+            is_audited: false,
+        }
     }
 }
 

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 pub use self::logs::stored_part;
 use super::super::earnings::Earnings;
 use super::names::{id_in, name, tenant_in};
-use super::{MovedAside, NewProof, NewRecord, NumberedProofs, ProofRecord};
+use super::{MovedAside, NewProof, NewRecord, NumberedProofs, ProofRecord, RunNote};
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::SliceProof;
 use crate::storage::{
@@ -307,6 +307,10 @@ impl ProofTable {
             next.tenants.insert(tenant.clone());
             if let Some(file_name) = record.file_name {
                 batch.insert(file_name_key(sequence), file_name.as_bytes());
+            }
+            if let NewRecord { author: Some(author), is_audited, .. } = record {
+                let note = RunNote { mark: None, author: Some(author.clone()), is_audited };
+                notes::insert(&mut batch, sequence, &note);
             }
             let log = logs::stored_part(proof.outcome(), log);
             logs::insert(&mut batch, sequence, &log);

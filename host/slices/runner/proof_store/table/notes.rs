@@ -36,7 +36,7 @@ impl ProofTable {
                 && let Some(sequence) = self.sequence_of(tenant, id)?
             {
                 let mut note = self.note(tenant, id)?;
-                note.mark = Some(mark);
+                note.mark = note.mark.filter(|it| *it == RunMark::Withdrawn).or(Some(mark));
                 insert(&mut batch, sequence, &note);
             }
         }
