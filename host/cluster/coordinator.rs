@@ -356,6 +356,7 @@ impl Coordinator {
             input: run.contents.job.input.blake3,
             input_name: run.contents.job.world.input_name.clone(),
             is_run_again: run.contents.request.options.reuse == crate::job::Reuse::Never,
+            gas_allowed: run.contents.gas_allowed,
         };
         let head = BatchHead {
             batch,

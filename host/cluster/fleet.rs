@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
+pub use self::assign::AHEAD_US;
 pub use self::location::WaitingSlices;
 use self::member_contents::MemberContents;
 use self::shares::OwnerShares;
@@ -75,6 +76,7 @@ pub struct WaitingRun<R> {
     pub module: Digest,
     /// Revision of the ABI that the module needs.
     pub abi_revision: u32,
+    pub has_allowance: bool,
     /// The module and the assets that a member has to fetch.
     pub contents: Vec<Digest>,
     /// Whether the run has held up a batch. It then goes alone.

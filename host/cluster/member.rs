@@ -37,7 +37,7 @@ use crate::job::{
 use crate::limits::Limits;
 use crate::modules::{ContentFiles, ModulesError};
 use crate::proof::{BATCH_MAX, profile};
-use crate::runner::{RunError, WorkloadRunner};
+use crate::runner::{RunError, RunProgress, WorkloadRunner};
 use crate::sandbox::mapped::read_whole;
 use crate::sandbox::{ABI_REVISION, SandboxError, WorldSettings};
 
@@ -47,6 +47,9 @@ const IDLE_INTERVALS: u32 = 3;
 
 /// Batches that a member accepts for each of its jobs, from all nodes together.
 const BATCHES_PER_JOB: u64 = 8;
+
+/// Interval at which the gas of a run is compared with its allowance.
+const ALLOWANCE_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Modules that are kept between batches.
 const MODULES_MAX: u64 = 256;
@@ -203,6 +206,7 @@ impl Member {
             jobs: self.jobs,
             profile: profile().digest(),
             abi_revision: ABI_REVISION,
+            takes_allowances: true,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             batches: self.batches.lock().keys().cloned().collect(),
             is_leaving: self.is_leaving.load(Ordering::Relaxed),
@@ -373,7 +377,11 @@ impl Member {
             Ok(request) => request,
             Err(error) => return Ended::failed("slice", &error),
         };
-        let reply = self.runner.run_for_output(request).await;
+        let progress = RunProgress::default();
+        let reply = tokio::select! {
+            reply = self.runner.output_of(request, None, &progress) => reply,
+            Some(()) = exceeded(&progress, slice.gas_allowed) => return Ended::Not(SliceEnd::Unpaid),
+        };
         drop(file);
         match reply {
             Ok(reply) => Ended::Ran(reply.result),
@@ -381,4 +389,12 @@ impl Member {
             Err(error) => Ended::failed(error.code(), &error),
         }
     }
+}
+
+/// Waits until a run has used more gas than is allowed; returns `None` if all is.
+async fn exceeded(progress: &RunProgress, gas_allowed: Option<u64>) -> Option<()> {
+    while progress.gas_used() <= gas_allowed? {
+        tokio::time::sleep(ALLOWANCE_INTERVAL).await;
+    }
+    Some(())
 }

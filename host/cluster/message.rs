@@ -121,6 +121,9 @@ pub struct Heartbeat {
     /// Revision of the ABI. The member gets no module that imports a later function.
     #[serde(default)]
     pub abi_revision: u32,
+    /// Whether it obeys [`BatchSlice::gas_allowed`].
+    #[serde(default)]
+    pub takes_allowances: bool,
     /// Version of the program.
     pub version: String,
     /// The batches that it has, with the nodes that sent them.
@@ -173,6 +176,9 @@ pub struct BatchSlice {
     pub input_name: String,
     /// Whether an earlier result will not do.
     pub is_run_again: bool,
+    /// The gas that the buyer can pay for, if that is below the job's limit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gas_allowed: Option<u64>,
 }
 
 /// A message about a batch, to the node that sent the batch.
@@ -203,6 +209,8 @@ pub enum SliceEnd {
     Ran { proof: usize, output: Option<usize>, log: usize },
     /// The guest's time limit has passed.
     Deadline,
+    /// The guest has exceeded its allowance.
+    Unpaid,
     /// The member could not run the slice.
     Failed { code: String, message: String },
 }

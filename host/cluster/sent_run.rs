@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::fleet::Wanted;
+use super::fleet::{AHEAD_US, Wanted};
 use super::message::{MemberId, NotAMessage, PIECE_BYTES, SliceEnd, take};
 use crate::digest::Digest;
 use crate::job::{OpenSlice, OwnerName, RunRequest, SliceId, Workload, WorkloadGuest};
@@ -28,6 +28,7 @@ pub struct RunContents {
     pub request: Arc<RunRequest>,
     pub id: SliceId,
     pub job: Job,
+    pub gas_allowed: Option<u64>,
     job_digest: Digest,
     slice: Mutex<OpenSlice>,
 }
@@ -35,7 +36,14 @@ pub struct RunContents {
 impl From<ClusterRun> for RunContents {
     fn from(run: ClusterRun) -> Self {
         let ClusterRun { request, id, job, slice } = run;
-        Self { request, id, job_digest: job.digest(), job, slice: Mutex::new(slice) }
+        Self {
+            request,
+            id,
+            job_digest: job.digest(),
+            job,
+            gas_allowed: None,
+            slice: Mutex::new(slice),
+        }
     }
 }
 
@@ -119,7 +127,7 @@ pub enum MemberEnd {
     },
     /// The guest's time limit has passed, as the member says.
     Deadline,
-    /// No member could run it.
+    /// No member could run it, or it needs more than its allowance.
     Declined,
 }
 
@@ -133,6 +141,7 @@ pub enum ReceivedEnd {
         log: Option<Bytes>,
     },
     Deadline,
+    Unpaid,
     Failed {
         code: String,
         message: String,
@@ -152,6 +161,7 @@ impl ReceivedEnd {
                 },
             },
             SliceEnd::Deadline => Self::Deadline,
+            SliceEnd::Unpaid => Self::Unpaid,
             SliceEnd::Failed { code, message } => Self::Failed { code, message },
         })
     }
@@ -208,6 +218,7 @@ impl SentRun {
                 let took = options.timeout.unwrap_or_default();
                 return Ok((MemberEnd::Deadline, took.as_micros() as u64));
             }
+            ReceivedEnd::Unpaid => return Ok((MemberEnd::Declined, AHEAD_US)),
             ReceivedEnd::Failed { code, message } => {
                 let [code, message] =
                     [code, message].map(|text| text.chars().take(FAILURE_CHARS_MAX).collect());
@@ -235,6 +246,10 @@ impl SentRun {
             return Err(MemberFailure::Output);
         }
         let took = proof.observed().duration_us;
+        // A stopped run has no proof to dispute, so only this node's own count may charge for it.
+        if self.contents.gas_allowed.is_some_and(|allowed| proof.claim().gas() > allowed) {
+            return Ok((MemberEnd::Declined, took));
+        }
         let owner = member.owner.clone();
         let pay = vec![Pay::new(owner.clone(), proof.claim().gas(), price)];
         let mut result = RunResult::of(proof, Some(output), log);

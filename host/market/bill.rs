@@ -59,12 +59,12 @@ impl Bill {
         Ok(bill)
     }
 
-    /// Returns whether the account and the cap could pay for so much gas now.
-    pub fn could_pay(&self, gas: u64) -> bool {
+    /// Returns the most gas that the account and the cap could pay for now.
+    pub fn gas_allowed(&self) -> u64 {
         let books = self.order.market.ledger.lock();
         let state = self.state.lock();
         let budget = self.order.budget(&books, state.held);
-        state.is_prepaid || self.rates.charge(gas, self.input_bytes) <= budget
+        if state.is_prepaid { u64::MAX } else { self.rates.gas_within(budget, self.input_bytes) }
     }
 
     /// Notes the slice of the run. If the key has paid for another one, this run needs funds.

@@ -73,6 +73,13 @@ impl Rates {
         self.run.0 + self.gas.of(gas, GAS_PER_PRICE) + self.repeat(bytes)
     }
 
+    /// Returns the most gas whose charge is at most `budget`.
+    pub fn gas_within(&self, budget: Money, bytes: u64) -> u64 {
+        let Ok(left) = u128::try_from((budget - self.charge(0, bytes)).nanos()) else { return 0 };
+        let gas = left.saturating_mul(GAS_PER_PRICE).checked_div(self.gas.0.nanos().unsigned_abs());
+        gas.and_then(|gas| gas.try_into().ok()).unwrap_or(u64::MAX)
+    }
+
     /// Returns the charge for several runs, from the sums of their gas and their bytes.
     pub fn of_runs(&self, runs: u64, gas: u64, bytes: u64) -> Money {
         self.run.of(runs.saturating_sub(1), 1) + self.charge(gas, bytes)

@@ -203,7 +203,7 @@ impl WorkloadRunner {
     /// first market counts.
     #[doc(hidden)]
     pub fn set_market(&self, market: Arc<Market>, timeout_of: DefaultTimeout) {
-        let _ = self.0.billing.set(Billing::new(market, timeout_of));
+        let _ = self.0.billing.set(Billing { market, timeout_of });
     }
 
     #[doc(hidden)]

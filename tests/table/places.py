@@ -14,7 +14,6 @@ from harness import Node, reserve_port, wait_until
 from jobs import store_programs
 
 OWNERS = ["north", "south"]
-# Members get a paid run only if the funds cover its gas limit.
 COST_MAX = "1000000"
 CONFIG = "[limits]\nmemory_bytes = 2147483648\n[cluster]\naudit_one_in = 0"
 # A run costs 1, and each unit of gas 10^-9.

@@ -101,6 +101,7 @@ impl Coordinator {
             module: contents.job.module,
             abi_revision: self.revisions.needed_by(&contents).await,
             contents: contents.fetched_digests(),
+            has_allowance: contents.gas_allowed.is_some(),
             is_long: false,
             group: contents.group(),
             inline_bytes: if bytes <= SHORT_BYTES { bytes } else { 0 },
@@ -193,6 +194,12 @@ impl ClusterRunner for Coordinator {
 
     fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_> {
         Box::pin(self.run_on_members(Arc::new(run.into())))
+    }
+
+    fn run_within(&self, run: ClusterRun, gas_allowed: u64) -> ClusterAnswerFuture<'_> {
+        let mut contents = RunContents::from(run);
+        contents.gas_allowed = Some(gas_allowed);
+        Box::pin(self.run_on_members(Arc::new(contents)))
     }
 
     fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {

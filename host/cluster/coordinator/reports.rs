@@ -189,7 +189,8 @@ impl Coordinator {
                     let mut counts = self.counts.lock();
                     match ended {
                         MemberEnd::Deadline => counts.deadline += 1,
-                        _ => counts.proved += 1,
+                        MemberEnd::Ran { .. } => counts.proved += 1,
+                        MemberEnd::Declined => {}
                     }
                     drop(counts);
                     if fleet.finish(&batch, member, slice, took).is_some() {

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use crate::digest::Digest;
 use crate::job::{RunRequest, SliceId, Tenant};
 use crate::sandbox::OutputListener;
+use crate::sandbox::meter::QUANTUM;
 
 /// Resources that one run has used so far. All clones share the same counters. The gas stays 0 if
 /// another caller's run or an earlier run provides the result.
@@ -75,6 +76,12 @@ impl RunProgress {
 
     pub(super) fn cached_tokens_counter(&self) -> Arc<AtomicU64> {
         self.0.cached_tokens.clone()
+    }
+
+    /// Returns the gas that the guest has certainly used. Its last quantum may be unused.
+    #[doc(hidden)]
+    pub fn gas_used(&self) -> u64 {
+        self.gas_granted().saturating_sub(QUANTUM)
     }
 
     pub(super) fn gas_counter(&self) -> Arc<AtomicU64> {

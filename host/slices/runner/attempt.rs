@@ -34,15 +34,10 @@ impl WorkloadRunner {
         let (placement, mut was_declined) = (placement_of(&request)?, false);
         loop {
             let cluster = self.0.cluster.get();
-            // Another machine reports its gas only at the end, too late to stop an unpaid run.
-            let is_paid = |bill: &Arc<Bill>| {
-                self.0.billing.get().is_none_or(|billing| billing.allows_members(bill, &request))
-            };
             let can_leave = || {
                 placement != Placement::Here
                     && !was_declined
                     && cluster.is_some_and(|cluster| cluster.is_ready_for(&request))
-                    && (placement != Placement::Anywhere || bill.as_ref().is_none_or(is_paid))
             };
             let place = RunPlace::of(placement, can_leave());
             let (reply, step) = oneshot::channel();

@@ -70,6 +70,13 @@ pub trait ClusterRunner: Send + Sync {
     /// Runs a guest elsewhere. A caller that drops the future cancels the run.
     fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_>;
 
+    /// Does the same for a run whose buyer can pay only for so much gas, which is below its limit.
+    /// Declines it if it needs more.
+    #[doc(hidden)]
+    fn run_within(&self, _run: ClusterRun, _gas_allowed: u64) -> ClusterAnswerFuture<'_> {
+        Box::pin(async { ClusterAnswer::Declined })
+    }
+
     /// Gives no more work to the machines of an owner, because one has signed a false proof.
     fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
 
@@ -178,7 +185,13 @@ impl ClusterStep {
         let Self { run, leader, known, pins } = self;
         let failed = |error| Some(RunStep::Done(Err(error)));
         let file_name = run.request.slice.file_name();
-        let result = match cluster.run(run).await {
+        // This node cannot take over the run of a quorum.
+        let is_single = run.request.options.policy.placement == Placement::Anywhere;
+        let answer = match bill.map(Bill::gas_allowed) {
+            Some(gas) if is_single && gas < run.job.limits.gas => cluster.run_within(run, gas),
+            _ => cluster.run(run),
+        };
+        let result = match answer.await {
             ClusterAnswer::Ran(result) => result,
             ClusterAnswer::Deadline => return failed(SandboxError::Deadline.into()),
             ClusterAnswer::TooFewOwners => return failed(RunError::TooFewOwners),
