@@ -24,7 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use compute_host::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee};
+use compute_host::cluster::{ClusterAccess, Coordinator, CoordinatorParts, MemberWages, Referee};
 use compute_host::job::{Placement, Policy, RunOptions, RunRequest, Slice, Workload};
 use compute_host::key::{Signer, random_key};
 use compute_host::modules::{Modules, Quota, StoredModules};
@@ -110,6 +110,7 @@ impl Front {
             results: runner.stored_results(),
             price_max: None,
             on_ask: Box::new(|_, _| {}),
+            wages: MemberWages::default(),
         };
         let access = ClusterAccess::read(&server.url()).unwrap();
         let coordinator = Coordinator::connect(&access, parts).await.unwrap();
@@ -124,7 +125,7 @@ impl Front {
     }
 
     async fn wait_for(&self, members: usize) {
-        while self.coordinator.status(Default::default()).members.len() != members {
+        while self.coordinator.status().members.len() != members {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
     }

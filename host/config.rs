@@ -12,6 +12,7 @@ use std::io;
 use std::num::NonZeroU8;
 use std::path::{Path, PathBuf};
 
+use compute_market::UnitPrice;
 use serde::Deserialize;
 use toml::de::DeTable;
 
@@ -117,6 +118,8 @@ pub struct ClusterConfig {
     pub audit_one_in: u64,
     /// Highest price for 10^9 gas at which members get work.
     pub price_max: Option<u64>,
+    /// The worth of one unit of members' prices, in `market.unit`.
+    pub price_unit: UnitPrice,
     /// Number of owners that must agree on a result, unless the request says otherwise.
     pub quorum: Option<NonZeroU8>,
     /// A bucket for long modules and assets.
@@ -168,7 +171,13 @@ impl Default for ModulesConfig {
 
 impl Default for ClusterConfig {
     fn default() -> Self {
-        Self { audit_one_in: 100, price_max: None, quorum: None, store: None }
+        Self {
+            audit_one_in: 100,
+            price_max: None,
+            price_unit: UnitPrice::ONE,
+            quorum: None,
+            store: None,
+        }
     }
 }
 

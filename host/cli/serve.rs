@@ -21,7 +21,9 @@ use super::{ExitStatus, courier_url};
 use crate::access::Exposure;
 use crate::base::process;
 use crate::base::time::system_clock;
-use crate::cluster::{ClusterAccess, Coordinator, CoordinatorParts, Referee, StoreAddress};
+use crate::cluster::{
+    ClusterAccess, Coordinator, CoordinatorParts, MemberWages, Referee, StoreAddress,
+};
 use crate::commands::guest::{caching_reader, verifier};
 use crate::commands::mcp::users_lock;
 use crate::config::GuestPriority;
@@ -164,6 +166,11 @@ fn coordinator_parts(
         expelled: data_dir.state().join("expelled"),
         results: runner.stored_results(),
         price_max: config.cluster.price_max,
+        wages: MemberWages {
+            price_unit: config.cluster.price_unit,
+            quorum: config.cluster.quorum.map_or(1, u8::from),
+            market: runner.market().cloned(),
+        },
         on_ask: Box::new(move |owner, price| {
             prices.record_ask(&owner.to_string(), price, system_clock());
         }),

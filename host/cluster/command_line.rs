@@ -205,7 +205,11 @@ fn text(status: &ClusterStatus) -> String {
         );
         text.push_str(&format!("member   {}\n", printable(&line)));
     }
-    for (owner, Earnings { slices, gas, amount }) in &status.earnings {
+    for warning in &status.warnings {
+        text.push_str(&format!("warning  {}\n", printable(warning)));
+    }
+    for (owner, earned @ Earnings { slices, gas, .. }) in &status.earnings {
+        let amount = status.earned_by(owner, earned);
         text.push_str(&format!("earned   {owner}: {amount} with {slices} slices, {gas} gas\n"));
     }
     for (owner, reason) in &status.expelled {

@@ -10,7 +10,7 @@ mod quorum;
 mod reports;
 mod reasons;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::io;
 use std::path::PathBuf;
 use std::pin::pin;
@@ -37,6 +37,7 @@ use super::referee::Referee;
 use super::sent_run::{MemberEnd, SHORT_BYTES, SentRun};
 use super::status::{ClusterCounts, ClusterStatus};
 use super::store::ContentStore;
+use super::wages::MemberWages;
 use crate::base::random::{random_below, random_bytes};
 use crate::base::storage::StorageError;
 use crate::base::time::millis;
@@ -46,7 +47,7 @@ use crate::key::Signer;
 use crate::limits::Limits;
 use crate::modules::Modules;
 use crate::proof::{Blob, SliceProof, profile};
-use crate::runner::{Earnings, StoredResults};
+use crate::runner::StoredResults;
 use crate::sandbox::WorldSettings;
 
 /// Longest wait until a member accepts a batch.
@@ -74,6 +75,7 @@ pub struct Coordinator {
     next_slice: AtomicU64,
     counts: Mutex<ClusterCounts>,
     on_ask: OnAsk,
+    wages: MemberWages,
     fleet: Mutex<FleetState<Arc<SentRun>>>,
     /// The shared content that a member asked for last. Its pieces follow each other.
     last_content: Mutex<Option<(Digest, Arc<[u8]>)>>,
@@ -101,6 +103,7 @@ pub struct CoordinatorParts {
     /// Highest price for 10^9 gas at which members get work.
     pub price_max: Option<u64>,
     pub on_ask: OnAsk,
+    pub wages: MemberWages,
 }
 
 impl Coordinator {
@@ -119,6 +122,7 @@ impl Coordinator {
             results,
             price_max,
             on_ask,
+            wages,
         } = parts;
         let expelled = ExpelledOwners::new(expelled);
         let failed = |error: io::Error| ConnectionError(error.to_string());
@@ -135,6 +139,7 @@ impl Coordinator {
             next_slice: AtomicU64::new(0),
             counts: Mutex::default(),
             on_ask,
+            wages,
             fleet: Mutex::new(FleetState::new(expelled.read().map_err(failed)?, price_max)),
             expelled,
             results,
@@ -151,17 +156,25 @@ impl Coordinator {
         *self.counts.lock()
     }
 
-    pub fn status(&self, earnings: BTreeMap<OwnerName, Earnings>) -> ClusterStatus {
+    /// May wait for the ledger.
+    pub fn status(&self) -> ClusterStatus {
         let is_open = self.connection.is_open();
+        let (earnings, exact_earnings) = (self.wages.earnings(), self.wages.exact_earnings());
+        let members = self.fleet.lock().members();
+        let hired =
+            members.iter().filter(|it| self.fleet.lock().refusal(&it.id.owner, it.price).is_none());
+        let warnings = hired.filter_map(|it| self.wages.loss(&it.id.owner, it.price)).collect();
         let fleet = self.fleet.lock();
         ClusterStatus {
             servers: self.servers.clone(),
             server_version: self.connection.server_version().filter(|_| is_open),
             refusal: self.connection.refusal().map(|ConnectionError(why)| why),
-            members: fleet.members(),
+            members,
             waiting: fleet.queues(),
             expelled: fleet.expelled().clone(),
             earnings,
+            exact_earnings,
+            warnings,
         }
     }
 
@@ -272,6 +285,9 @@ impl Coordinator {
         };
         if let Some(price) = price {
             (self.on_ask)(&owner, price);
+            if let Some(loss) = self.wages.loss(&owner, price).filter(|_| refusal.is_none()) {
+                tracing::warn!("{loss}");
+            }
             self.cores.send_replace(self.reachable_cores());
         }
         if let Some(why) = refusal {

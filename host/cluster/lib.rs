@@ -12,6 +12,7 @@ mod connection_log;
 mod connection;
 mod access;
 mod fleet;
+mod wages;
 mod sent_run;
 mod referee;
 mod expelled;
@@ -39,6 +40,7 @@ pub use self::routes::ClusterService;
 pub use self::setup::invite;
 use self::status::ClusterCounts;
 pub use self::store::StoreAddress;
+pub use self::wages::MemberWages;
 
 use compute_base::{self as base, key};
 use compute_proof as proof;

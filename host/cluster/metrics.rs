@@ -1,7 +1,5 @@
 //! Metrics of the cluster.
 
-use std::collections::BTreeMap;
-
 use compute_interface::metrics::{register, register_counter, register_gauge};
 use prometheus::Registry;
 
@@ -28,7 +26,7 @@ impl Coordinator {
 }
 
 fn read(cluster: &Coordinator, registry: &Registry) {
-    let status = cluster.status(BTreeMap::new());
+    let status = cluster.status();
     let connected = f64::from(u8::from(status.server_version.is_some()));
     register_gauge(registry, &CLUSTER_CONNECTED, [(&[], connected)]);
     let waiting: u64 = status.waiting.iter().map(|waiting| waiting.slices).sum();

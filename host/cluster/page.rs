@@ -7,21 +7,19 @@ use compute_interface::problem::HttpProblem;
 use maud::{Markup, html};
 
 use super::{ClusterService, Coordinator};
-use crate::runner::{Earnings, WorkloadRunner};
 
 impl ClusterService {
     /// Renders the section.
     pub fn page(&self) -> Result<Markup, HttpProblem> {
-        render(self.cluster.as_deref(), &self.runner)
+        render(self.cluster.as_deref())
     }
 }
 
-fn render(cluster: Option<&Coordinator>, runner: &WorkloadRunner) -> Result<Markup, HttpProblem> {
+fn render(cluster: Option<&Coordinator>) -> Result<Markup, HttpProblem> {
     let Some(cluster) = cluster else {
         return Ok(html! { p { "This node is in no cluster." } });
     };
-    let earnings = runner.market().map(|market| Earnings::of_owners(market));
-    let status = cluster.status(earnings.unwrap_or_default());
+    let status = cluster.status();
     let columns = [Text("Owner"), Text("Key"), Number("Jobs"), Number("Price"), Number("Slices")];
     let members = status.members.iter().map(|member| {
         let numbers = [member.jobs, member.price, member.slices];
@@ -49,12 +47,15 @@ fn render(cluster: Option<&Coordinator>, runner: &WorkloadRunner) -> Result<Mark
                 }
             }
         }
+        @for warning in &status.warnings { p .bad { "Warning: " (warning) "." } }
         @if !status.members.is_empty() { (table("Members", columns, members)) }
         dl .facts {
             @for (owner, earned) in &status.earnings {
                 div {
                     dt { "Earned by " (owner) }
-                    dd { (count(earned.amount)) " with " (counted(earned.slices, "slice")) }
+                    dd {
+                        (status.earned_by(owner, earned)) " with " (counted(earned.slices, "slice"))
+                    }
                 }
             }
             @for (owner, reason) in &status.expelled {

@@ -17,7 +17,7 @@ use tokio::task::block_in_place;
 use super::Coordinator;
 use super::status::ClusterStatus;
 use crate::job::OwnerName;
-use crate::runner::{Earnings, WorkloadRunner};
+use crate::runner::WorkloadRunner;
 use crate::tasks::SliceQueue;
 
 /// The cluster of a node, and what its routes need.
@@ -97,8 +97,7 @@ impl ClusterService {
 
 async fn show(State(service): State<ClusterService>) -> Result<Json<ClusterStatus>, HttpProblem> {
     let cluster = service.cluster()?;
-    let earnings = block_in_place(|| service.runner.market().map(|it| Earnings::of_owners(it)));
-    Ok(Json(cluster.status(earnings.unwrap_or_default())))
+    Ok(Json(block_in_place(|| cluster.status())))
 }
 
 async fn expel(

@@ -8,12 +8,13 @@ use tokio::sync::oneshot;
 
 use super::fleet::{AHEAD_US, Wanted};
 use super::message::{MemberId, NotAMessage, PIECE_BYTES, SliceEnd, take};
+use super::wages::MemberWages;
 use crate::digest::Digest;
 use crate::job::{OpenSlice, OwnerName, RunRequest, SliceId, Workload, WorkloadGuest};
 use crate::key::PublicKey;
 use crate::modules::StoredModules;
 use crate::proof::{Blob, CheckedSignatures, Job, SliceProof};
-use crate::runner::{ClusterRun, Pay, RunResult};
+use crate::runner::{ClusterRun, RunResult};
 use crate::sandbox::Input as _;
 use crate::sandbox::mapped::read_whole;
 
@@ -112,11 +113,12 @@ pub struct SentRun {
 
 /// Terms on which a member works.
 #[derive(Clone, Copy)]
-pub struct Terms {
+pub struct Terms<'a> {
     /// The key that signs its proofs.
     pub key: PublicKey,
     /// Price for 10^9 gas.
     pub price: u64,
+    pub wages: &'a MemberWages,
 }
 
 pub enum MemberEnd {
@@ -207,7 +209,7 @@ impl SentRun {
     pub fn ended(
         &self,
         member: &MemberId,
-        Terms { key, price }: Terms,
+        Terms { key, price, wages }: Terms,
         end: ReceivedEnd,
         checked: &mut CheckedSignatures,
     ) -> Result<(MemberEnd, u64), MemberFailure> {
@@ -251,7 +253,7 @@ impl SentRun {
             return Ok((MemberEnd::Declined, took));
         }
         let owner = member.owner.clone();
-        let pay = vec![Pay::new(owner.clone(), proof.claim().gas(), price)];
+        let pay = vec![wages.pay(owner.clone(), proof.claim().gas(), price)];
         let mut result = RunResult::of(proof, Some(output), log);
         result.pay = pay;
         Ok((MemberEnd::Ran { owner, result: Box::new(result) }, took))

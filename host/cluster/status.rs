@@ -1,7 +1,8 @@
 //! The state of a cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use compute_market::Money;
 use serde::{Deserialize, Serialize};
 
 use super::connection::ClusterAddress;
@@ -35,4 +36,17 @@ pub struct ClusterStatus {
     pub expelled: BTreeMap<OwnerName, String>,
     /// Sums that the owners have earned, also those whose machines have left.
     pub earnings: BTreeMap<OwnerName, Earnings>,
+    /// Their amounts without rounding.
+    #[serde(default)]
+    pub exact_earnings: BTreeMap<OwnerName, Money>,
+    /// Prices at which the node loses money.
+    #[serde(default)]
+    pub warnings: BTreeSet<String>,
+}
+
+impl ClusterStatus {
+    /// A running node of 0.5.0 reports only whole units.
+    pub fn earned_by(&self, owner: &OwnerName, rounded: &Earnings) -> Money {
+        self.exact_earnings.get(owner).copied().unwrap_or(Money::from_units(rounded.amount))
+    }
 }

@@ -36,7 +36,7 @@ const KEYS: &[(&str, &[&str])] = &[
             "private",
         ],
     ),
-    ("cluster", &["audit_one_in", "price_max", "quorum", "store"]),
+    ("cluster", &["audit_one_in", "price_max", "price_unit", "quorum", "store"]),
     ("market", &["unit", "prices", "credit_price", "shop"]),
     ("prices", &["window", "file", "provider_share_percent"]),
     (

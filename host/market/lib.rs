@@ -44,7 +44,7 @@ pub use self::operations::{
     AccountSummary, CancelOrder, ListAccounts, ShowAccount, ShowBill, ShowPriceList, ShowStatement,
 };
 pub use self::order::{Order, carry, within};
-pub use self::price_list::{LaneGuest, PriceList, Rates, SignedPriceList, billed_bytes};
+pub use self::price_list::{LaneGuest, PriceList, Rates, SignedPriceList, UnitPrice, billed_bytes};
 pub use self::purchases::{BookedCharges, PurchaseLog};
 pub use self::reward::CreditedBundle;
 pub use self::routes::MarketService;

@@ -45,12 +45,14 @@ impl TryFrom<Money> for UnitPrice {
 }
 
 impl UnitPrice {
+    pub const ONE: Self = Self(Money::from_units(1));
+
     pub const fn money(self) -> Money {
         self.0
     }
 
     /// Returns the price of `count` things, if this is the price of `per`, rounded up.
-    fn of(self, count: u64, per: u128) -> Money {
+    pub fn of(self, count: u64, per: u128) -> Money {
         let nanos = (self.0.nanos().unsigned_abs() * u128::from(count)).div_ceil(per);
         Money::from_nanos(nanos.cast_signed())
     }

@@ -177,7 +177,11 @@ impl Coordinator {
                     let long = fleet.output(&batch, member, slice).map(std::mem::take);
                     *output = long.map(Bytes::from);
                 }
-                let terms = fleet.member(member).map(|it| Terms { key: it.key, price: it.price });
+                let terms = fleet.member(member).map(|it| Terms {
+                    key: it.key,
+                    price: it.price,
+                    wages: &self.wages,
+                });
                 (fleet.run(&batch, member, slice).cloned(), terms)
             };
             let (Some(run), Some(terms)) = (run, terms) else { continue };

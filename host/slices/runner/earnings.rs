@@ -29,6 +29,17 @@ impl Pay {
         let amount = nanos.div_ceil(GAS_OF_PRICE) as u64;
         Self { owner, gas, amount, exact: Money::from_nanos(nanos.cast_signed()) }
     }
+
+    /// Sets the worth of one unit in the ledger. The amount there is rounded up, as a charge is.
+    #[doc(hidden)]
+    pub fn with_worth(self, unit: Money) -> Self {
+        let product = self.exact.nanos().saturating_mul(unit.nanos()).unsigned_abs();
+        let nanos = product.div_ceil(Money::from_units(1).nanos().unsigned_abs());
+        Self {
+            exact: Money::from_nanos(nanos.cast_signed()).min(Money::from_units(u64::MAX)),
+            ..self
+        }
+    }
 }
 
 /// Records pay in the ledger, as one entry for each owner. Pay comes with the digest of its claim
