@@ -37,7 +37,7 @@ const KEYS: &[(&str, &[&str])] = &[
         ],
     ),
     ("cluster", &["audit_one_in", "price_max", "price_unit", "quorum", "store"]),
-    ("market", &["unit", "prices", "credit_price", "shop"]),
+    ("market", &["unit", "prices", "credit_price", "charge_timeouts", "shop"]),
     ("prices", &["window", "file", "provider_share_percent"]),
     (
         "courier",

@@ -67,6 +67,10 @@ impl Bill {
         if state.is_prepaid { u64::MAX } else { self.rates.gas_within(budget, self.input_bytes) }
     }
 
+    pub fn charges_timeouts(&self) -> bool {
+        self.order.price_list.charges_timeouts()
+    }
+
     /// Notes the slice of the run. If the key has paid for another one, this run needs funds.
     pub fn identify(&self, slice_id: &str) {
         let books = self.order.market.ledger.lock();

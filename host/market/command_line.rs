@@ -296,6 +296,9 @@ fn prices(api: &BlockingClient, json: bool) -> anyhow::Result<ExitStatus> {
         [Text("lane"), Number("per run"), Number("per 10^9 gas"), Number("per GiB"), Text("unit")],
         rows,
     )?;
+    if let Some(terms) = list.timeout_terms() {
+        print(format!("{terms}\n").as_bytes())?;
+    }
     if let Some(price) = list.credit {
         let line = format!("a unit of the courier's credit costs {} {}", price.money(), list.unit);
         print(format!("{}\n", printable(&line)).as_bytes())?;

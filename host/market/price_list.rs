@@ -21,6 +21,10 @@ const VALID_MS: u64 = 24 * 60 * 60 * 1_000;
 /// The lane of all work that no other lane matches.
 pub const DEFAULT_LANE: &str = "default";
 
+/// A lane of no module, which says that the seller's timeout is charged. Buyers of 0.5.0 would
+/// refuse a list with a new field.
+pub const TIMEOUTS_LANE: &str = "timeouts are charged";
+
 /// Limit on lanes, at which a price list fits into one record of the ledger.
 pub const LANES_MAX: usize = 100;
 
@@ -163,6 +167,16 @@ impl PriceList {
         }
     }
 
+    pub fn charges_timeouts(&self) -> bool {
+        self.lanes.iter().any(|lane| lane.name == TIMEOUTS_LANE)
+    }
+
+    /// Returns a sentence for buyers, if timeouts are charged.
+    pub fn timeout_terms(&self) -> Option<&'static str> {
+        let terms = "A run that reaches the seller's timeout is charged for its gas so far.";
+        self.charges_timeouts().then_some(terms)
+    }
+
     /// Returns the rates of a module that runs without a stored model.
     pub fn rates_of_module(&self, module: Digest) -> Rates {
         let guest = LaneGuest { module, weights: None };
@@ -182,7 +196,7 @@ impl PriceList {
 
     /// Returns the name and the rates of each lane, the default one first.
     pub fn rates(&self) -> impl Iterator<Item = (&str, Rates)> {
-        let mut names = HashSet::new();
+        let mut names = HashSet::from([TIMEOUTS_LANE]);
         let lanes = self.lanes.iter().map(|lane| (&*lane.name, lane.rates));
         let lanes = lanes.filter(move |(name, _)| names.insert(*name));
         [(DEFAULT_LANE, self.default)].into_iter().chain(lanes)

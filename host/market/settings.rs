@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use compute_base::digest::Digest;
 use serde::Deserialize;
 
 use super::price_list::{
-    DEFAULT_LANE, LANES_MAX, LaneGuest, PriceList, PricedLane, Rates, UnitPrice,
+    DEFAULT_LANE, LANES_MAX, LaneGuest, PriceList, PricedLane, Rates, TIMEOUTS_LANE, UnitPrice,
 };
 
 const UNIT_CHARS_MAX: usize = 16;
@@ -16,6 +17,7 @@ pub struct Settings {
     unit: Option<String>,
     prices: BTreeMap<String, RatesChoice>,
     credit_price: Option<UnitPrice>,
+    charge_timeouts: bool,
     pub shop: Option<Storefront>,
 }
 
@@ -72,6 +74,7 @@ impl Settings {
             let other = match (&self.credit_price, &self.shop) {
                 (Some(_), _) => "credit_price",
                 (_, Some(_)) => "shop",
+                _ if self.charge_timeouts => "charge_timeouts",
                 _ => "prices",
             };
             let key = if self.unit.is_some() { "unit" } else { other };
@@ -108,6 +111,10 @@ impl Settings {
                     lanes.push(PricedLane { name: name.clone(), guest, rates: rates.or(default) })
                 }
             }
+        }
+        if self.charge_timeouts {
+            let guest = LaneGuest { module: Digest::of(TIMEOUTS_LANE.as_bytes()), weights: None };
+            lanes.push(PricedLane { name: TIMEOUTS_LANE.to_owned(), guest, rates: default });
         }
         let unit = self.unit.clone()?;
         Some(PriceList { number: 0, unit, default, lanes, credit: self.credit_price })

@@ -164,5 +164,8 @@ pub fn price_table(list: &PriceList) -> Markup {
         [html! { (printable(name)) }, run, gas, bytes]
     });
     let columns = [Text("Lane"), Number("Per run"), Number("Per 10⁹ gas"), Number("Per GiB")];
-    table(&format!("Price list {}, in {}", list.number, list.unit), columns, rows)
+    html! {
+        (table(&format!("Price list {}, in {}", list.number, list.unit), columns, rows))
+        @if let Some(terms) = list.timeout_terms() { p { (terms) } }
+    }
 }

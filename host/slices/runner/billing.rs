@@ -27,8 +27,8 @@ pub struct Billing {
 pub struct OpenBill<'a> {
     pub bill: Arc<Bill>,
     progress: &'a RunProgress,
-    /// Whether the buyer has chosen the timeout. The seller's own one is free.
-    has_own_timeout: bool,
+    /// Whether the buyer has chosen the timeout, or the price list charges for the seller's.
+    pays_for_timeout: bool,
 }
 
 impl<'a> OpenBill<'a> {
@@ -49,7 +49,8 @@ impl<'a> OpenBill<'a> {
         // The lane does not depend on the input, which is hashed later.
         let job = job.on(Blob { blake3: Digest::of(&[]), bytes: slice.bytes() });
         let bill = Bill::open(order, &job, options.reuse == Reuse::Never)?;
-        Ok(Some(Self { bill: Arc::new(bill), progress, has_own_timeout }))
+        let pays_for_timeout = has_own_timeout || bill.charges_timeouts();
+        Ok(Some(Self { bill: Arc::new(bill), progress, pays_for_timeout }))
     }
 
     /// Waits for `run`, and charges for it. Cancels it when the funds or the cap are used up.
@@ -70,7 +71,7 @@ impl<'a> OpenBill<'a> {
             Ok(_) => self.bill.settle()?,
             Err(RunError::Payment(error)) if self.bill.waits_after(error) => self.bill.waive(),
             Err(RunError::Payment(_)) => self.stop(),
-            Err(RunError::Sandbox(SandboxError::Deadline)) if self.has_own_timeout => self.stop(),
+            Err(RunError::Sandbox(SandboxError::Deadline)) if self.pays_for_timeout => self.stop(),
             Err(_) => self.bill.waive(),
         }
         self.bill.flush().await?;

@@ -297,3 +297,22 @@ fn only_the_buyers_own_timeout_is_charged() {
     assert_eq!(own.headers["x-should-retry"], "false");
     assert_eq!(seller.kinds(), ["deposit", "stopped"]);
 }
+
+#[test]
+fn a_seller_that_charges_for_its_timeout_says_so() {
+    let seller = Seller::started_by(|here| {
+        here.file("endless.wat", crate::support::fixtures::ENDLESS);
+        here.run("module add endless.wat --name endless").output();
+        let config = std::fs::read_to_string(here.path("node-data/config.toml")).unwrap();
+        here.config(config.replace("[market]", "[market]\ncharge_timeouts = true"));
+        add_to_config(here, "[compute]\ntimeout_ms = 1000\n[limits]\ngas = '9e18'");
+        TestNode::start_in(here)
+    });
+    seller.deposit("1000", "large");
+    seller.send("POST /v1/slices?module=endless", &[], "").is_error(504, "deadline");
+    assert_eq!(seller.kinds(), ["deposit", "stopped"]);
+    let page = seller.send("GET /prices", &[], "").text();
+    for prices in [page, seller.node.here.run("account prices").stdout] {
+        assert!(prices.contains("timeout is charged"), "{prices}");
+    }
+}
