@@ -3,6 +3,7 @@
 //! verdict must then stay the same if it is split in two, or given twice.
 #![no_main]
 
+use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 
@@ -12,6 +13,7 @@ use compute_market::SignedStatement;
 use compute_market::command_line::{ProofSampling, StatementCheckArgs, check_statements};
 use compute_proof::Claim;
 use compute_proof::key::NodeKey;
+use compute_sandbox::digest::Digest;
 use libfuzzer_sys::fuzz_target;
 use tempfile::NamedTempFile;
 
@@ -31,7 +33,13 @@ impl ProofSampling for NoProofs {
         Ok(Vec::new())
     }
 
-    fn verify(&self, _: &[PathBuf], _: bool, (): &()) -> anyhow::Result<ExitStatus> {
+    fn verify(
+        &self,
+        _: &[PathBuf],
+        _: &HashSet<Digest>,
+        _: bool,
+        (): &(),
+    ) -> anyhow::Result<ExitStatus> {
         Ok(ExitStatus::Done)
     }
 }

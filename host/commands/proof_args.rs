@@ -51,6 +51,8 @@ pub struct ProofArgs {
     pub model: Option<PathBuf>,
     #[arg(skip)]
     pub is_for_bill: bool,
+    #[arg(skip)]
+    pub models_of_bill: Vec<PathBuf>,
 }
 
 impl ProofArgs {
@@ -72,6 +74,7 @@ impl ProofArgs {
             script: self.python.clone(),
             model: self.model.clone(),
             is_for_bill: self.is_for_bill,
+            models_of_bill: self.models_of_bill.clone(),
         };
         JobParts::new(session, reader, given)
     }

@@ -10,6 +10,7 @@ mod sample;
 mod diff;
 mod doctor;
 
+use std::collections::HashSet;
 use std::path::PathBuf;
 
 use anyhow::ensure;
@@ -22,6 +23,7 @@ pub use self::show::print_verdict_text;
 use super::ExitStatus;
 use super::engines::{Engines, parse_engines, parse_proof_engines};
 use super::proof_args::{JobArgs, ProofArgs};
+use compute_base::digest::Digest;
 use compute_base::program;
 use compute_base::quantity::counts;
 use compute_batch::{Session, Spool};
@@ -36,6 +38,9 @@ const EXTRACT_NEEDS_PACK: &str = "--extract needs exactly one pack or page";
 #[derive(Args, Default)]
 #[command(override_usage = usage())]
 pub struct VerifyArgs {
+    /// The claims that a statement charges for.
+    #[arg(skip)]
+    billed: Option<HashSet<Digest>>,
     /// The files and directories to check; `-` is standard input. Inputs that are beside their
     /// proof may be omitted. The module or script of a proof may come first
     #[arg(required = true, value_name = "[PROOF] FILE")]

@@ -40,6 +40,8 @@ pub struct ProofDirectory {
     /// The names of all proofs.
     names: HashSet<OsString>,
     pub(crate) inputs: PathBuf,
+    /// Further directories with inputs.
+    more_inputs: Vec<PathBuf>,
     filter: InputFilter,
     index: FileIndex,
     /// The inputs by each end of their paths, such as `a.csv` and `jan/a.csv`.
@@ -90,17 +92,21 @@ impl ProofDirectory {
         }
         proofs.dedup();
         let inputs = held.inputs.first().unwrap_or(top);
-        Ok(Self { others, ..Self::of_proofs(proofs, inputs, &held.filter)? })
+        Ok(Self { others, ..Self::of_proofs(proofs, inputs, &[], &held.filter)? })
     }
 
     pub fn of_proofs(
         proofs: Vec<PathBuf>,
         inputs: &Path,
+        more_inputs: &[PathBuf],
         filter: &InputFilter,
     ) -> anyhow::Result<Self> {
         let stems: Vec<PathBuf> = proofs.iter().map(|proof| stem_of(proof)).collect();
         let names = stems.iter().flat_map(|stem| names_of(stem)).map(OsStr::to_owned).collect();
         let mut files = candidates(inputs, filter)?;
+        for directory in more_inputs {
+            files.extend(candidates(directory, filter)?);
+        }
         // Of two files that fit a proof, an editor's hidden copy is the second choice.
         files.sort_by_cached_key(|it| {
             (it.below.ancestors().any(is_hidden), it.below.iter().count())
@@ -115,6 +121,7 @@ impl ProofDirectory {
             proofs,
             names,
             inputs: inputs.to_owned(),
+            more_inputs: more_inputs.to_vec(),
             filter: filter.clone(),
             index: FileIndex::of(sources_of(&files)),
             by_path_end,
@@ -132,7 +139,7 @@ impl ProofDirectory {
         let is_loose =
             |path: &mut PathBuf| is_response(path) || AnyProof::read_signed(path).is_ok();
         let proofs = separate.extract_if(.., is_loose).collect();
-        Ok(Self { separate, ..Self::of_proofs(proofs, inputs, filter)? })
+        Ok(Self { separate, ..Self::of_proofs(proofs, inputs, &[], filter)? })
     }
 
     pub(crate) fn of_one(files: HeldFiles) -> Self {
@@ -170,11 +177,14 @@ impl ProofDirectory {
         let input = proof.proofs()[0].job().input;
         let namesake = path_ends(&stem).find_map(|end| self.by_path_end.get(&end));
         if let AnyProof::Split(split) = &proof {
-            let named = self.inputs.join(stem.file_name().unwrap_or_default());
+            let name = stem.file_name().unwrap_or_default();
+            let mut named =
+                [&self.inputs].into_iter().chain(&self.more_inputs).map(|it| it.join(name));
+            let whole =
+                self.more_inputs.iter().find(|it| it.ends_with(name)).unwrap_or(&self.inputs);
             files.inputs.push(match namesake {
                 Some(file) if split.reduce.is_none() => file.clone(),
-                _ if named.exists() => named,
-                _ => self.inputs.clone(),
+                _ => named.find(|it| it.exists()).unwrap_or_else(|| whole.clone()),
             });
         } else if input.bytes > 0 {
             let mut found = self.index.find(input).to_vec();

@@ -42,15 +42,9 @@ pub struct GivenParts {
     pub inputs: JobInputArgs,
     pub script: Option<PathBuf>,
     pub model: Option<PathBuf>,
-    /// A bill has all kinds of work, so `model` describes only the jobs that run a model.
+    /// A bill has all kinds of work, so each part describes only the jobs that name its digest.
     pub is_for_bill: bool,
-}
-
-impl GivenParts {
-    fn model_of(&self, job: &Job) -> Option<&PathBuf> {
-        let runs_model = [&ONNX, &LANGUAGE].iter().any(|it| it.has_version(&job.module));
-        self.model.as_ref().filter(|_| runs_model || !self.is_for_bill)
-    }
+    pub models_of_bill: Vec<PathBuf>,
 }
 
 pub struct JobParts {
@@ -94,6 +88,25 @@ impl JobParts {
 
     /// Opens the user's files, and checks that the proof is of the job that the options describe.
     pub(crate) fn compare(&self, evidence: &Evidence) -> Result<(), Verdict> {
+        match evidence.jobs.first().filter(|_| self.given.is_for_bill) {
+            Some(first) => self.open_for_bill(first.proof.job()).map_err(fault)?,
+            None => self.compare_options(evidence)?,
+        }
+        let unknown = |job: &ClaimedJob| Some(job.name_in(self.unknown_program(job)?));
+        evidence.jobs.iter().find_map(unknown).map_or(Ok(()), Err)
+    }
+
+    fn open_for_bill(&self, job: &Job) -> anyhow::Result<()> {
+        if !job.assets.is_empty() {
+            self.given_assets(job)?;
+        }
+        let runs_model = [&ONNX, &LANGUAGE].iter().any(|it| it.has_version(&job.module));
+        let models = self.given.models_of_bill.iter().filter(|_| runs_model);
+        // One of them is enough.
+        models.map(|it| self.model_assets(it, job).map(drop)).reduce(Result::or).unwrap_or(Ok(()))
+    }
+
+    fn compare_options(&self, evidence: &Evidence) -> Result<(), Verdict> {
         let jobs = || evidence.jobs.iter().map(|job| job.proof.job());
         let Some(first) = jobs().next() else { return Ok(()) };
         let other = |why| Err(Verdict::NotComparable(why));
@@ -132,8 +145,7 @@ impl JobParts {
         {
             return other(format!("the proof is of another conversion: `{to}`"));
         }
-        let unknown = |job: &ClaimedJob| Some(job.name_in(self.unknown_program(job)?));
-        evidence.jobs.iter().find_map(unknown).map_or(Ok(()), Err)
+        Ok(())
     }
 
     /// Objects to a program that could ignore its script, model or video, and have a true proof.
@@ -141,7 +153,7 @@ impl JobParts {
         let job = claimed.proof.job();
         let module = &job.module;
         let is_step = |(_, runtime): &(_, StoredRuntime)| runtime.is_of_step(job);
-        let needs_known = self.given.script.is_some() || self.given.model_of(job).is_some();
+        let needs_known = self.given.script.is_some() || self.given.model.is_some();
         let why = match claimed.workload {
             Some(workload)
                 if !workload.has_version(module) && !self.reader.was_built_in(module) =>
@@ -227,7 +239,7 @@ impl JobParts {
 
     fn given_assets(&self, job: &Job) -> anyhow::Result<Vec<(String, Digest)>> {
         let root = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, digest)| digest);
-        let model = self.given.model_of(job).map(|model| self.model_assets(model, job));
+        let model = self.given.model.as_ref().map(|model| self.model_assets(model, job));
         let mut assets = model.transpose()?.unwrap_or_default();
         for (name, path) in self.options(job).assets() {
             let asset = self.open(path, || match name {
@@ -298,18 +310,19 @@ impl JobParts {
             options = options.with_args(Vec::new());
         }
         let given = options.joined();
+        let may_be_other = given.is_empty() || self.given.is_for_bill;
         let mut candidates = vec![given.clone()];
         if let Some((_, runtime)) = self.runtime_of(job) {
             runtime.script_args(&job.world.output).rev().for_each(|arg| options.prepend_arg(arg));
             candidates.push(options.joined());
-            candidates.extend(given.is_empty().then(|| runtime.step_args()));
+            candidates.extend(may_be_other.then(|| runtime.step_args()));
         }
         let known = || {
             let found = self.find(evidence, &job.args).map(|text| text.bytes().to_vec());
             found.or_else(|| likely_args(job))
         };
         let found = candidates.into_iter().find(|args| Digest::of(args) == job.args);
-        found.or_else(|| given.is_empty().then(known).flatten()).ok_or_else(|| {
+        found.or_else(|| may_be_other.then(known).flatten()).ok_or_else(|| {
             let has = match given.is_empty() {
                 true => "none are given; name them by --arg".to_owned(),
                 false => format!("this is {}", Digest::of(&given)),
@@ -322,7 +335,12 @@ impl JobParts {
     pub(crate) fn world(&self, evidence: &Evidence, job: &Job) -> WorldSettings {
         let environment = self.find(evidence, &job.world.environment);
         let environment = environment.map(|text| text.bytes().to_vec()).unwrap_or_default();
-        self.given.inputs.world.or(WorldSettings { environment, ..job.world.settings() })
+        let own = WorldSettings { environment, ..job.world.settings() };
+        let mut world = self.given.inputs.world.or(own.clone());
+        if self.given.is_for_bill && Digest::of(&world.environment) != job.world.environment {
+            world.environment = own.environment;
+        }
+        world
     }
 
     pub(crate) fn missing_asset(&self, job: &Job, name: &str) -> Verdict {

@@ -131,7 +131,7 @@ pub fn proofs_in(path: &Path) -> anyhow::Result<Vec<SliceProof>> {
 /// object: because it is damaged, or because the only named module is not its own.
 pub fn unused_modules(paths: &[PathBuf], parts: &JobParts) -> Vec<CheckedPart> {
     let mut unused: Vec<_> = parts.given.modules.iter().zip(&parts.given.module_names).collect();
-    if unused.len() < 2 {
+    if unused.is_empty() || unused.len() == 1 && !parts.given.is_for_bill {
         return Vec::new();
     }
     for path in paths {

@@ -152,7 +152,7 @@ impl ResultWalk<'_> {
             (true, Some(_), _) => ProofDirectory::of(&files),
             (true, None, _) => ProofDirectory::with_packs(&files),
             (false, None, Some(own)) => {
-                ProofDirectory::of_proofs(vec![files.proof], &own.top, &own.filter)
+                ProofDirectory::of_proofs(vec![files.proof], &own.top, &[], &own.filter)
             }
             // A page may lack its input.
             (false, _, Some(own)) if files.inputs.is_empty() && !files.proof.is_dir() => {

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use async_nats::{Client, Message, Subscriber};
 use compute_host::digest::Digest;
-use compute_host::job::{RunRequest, Slice, SliceId, Workload};
+use compute_host::job::{RunRequest, RunSettings, Slice, Workload};
 use compute_host::key::{NodeKey, PublicKey, random_key};
-use compute_host::proof::{Claim, Observed, SliceProof, profile};
+use compute_host::proof::{Blob, Job, SliceProof, profile};
 use compute_host::runner::{Capacity, WorkloadRunner};
-use compute_host::sandbox::Outcome;
+use compute_host::sandbox::{Outcome, WorldSettings};
 use futures_util::StreamExt as _;
-use serde_json::{Value, json};
+use serde_json::{Value, from_value, json};
 
 use crate::server::NatsServer;
-use crate::support::fixtures::execution;
+use crate::support::fixtures::{self, execution};
 
 /// Encodes a message.
 pub fn message(head: &Value, body: &[u8]) -> Vec<u8> {
@@ -26,7 +26,7 @@ pub fn message(head: &Value, body: &[u8]) -> Vec<u8> {
 pub fn beat(key: PublicKey) -> Vec<u8> {
     let beat = json!({
         "key": key, "jobs": 1, "price": 7, "profile": profile().digest(), "version": "",
-        "batches": [], "is_leaving": false,
+        "batches": [], "is_leaving": false, "takes_allowances": true,
     });
     message(&beat, b"")
 }
@@ -50,7 +50,6 @@ pub struct FakeMember {
 pub struct GivenBatch {
     given: Message,
     pub head: Value,
-    body: Vec<u8>,
 }
 
 impl FakeMember {
@@ -81,9 +80,9 @@ impl FakeMember {
             self.beat().await;
             let next = tokio::time::timeout(Duration::from_secs(1), work.next()).await;
             let Ok(Some(given)) = next else { continue };
-            let (head, body) = parts(&given.payload);
+            let (head, _) = parts(&given.payload);
             if head.get("run").is_some() {
-                return GivenBatch { given, head: head["run"].clone(), body };
+                return GivenBatch { given, head: head["run"].clone() };
             }
         }
     }
@@ -110,39 +109,28 @@ impl FakeMember {
 
     /// Returns an honest proof of a slice, signed with `key`.
     pub async fn proof(&self, slice: &[u8], id: &str, key: &NodeKey) -> SliceProof {
-        self.proof_with(slice, id, key, None).await
-    }
-
-    /// Returns a proof of a slice with another result, if there is one. All the rest is true.
-    pub async fn proof_with(
-        &self,
-        slice: &[u8],
-        id: &str,
-        key: &NodeKey,
-        result: Option<Digest>,
-    ) -> SliceProof {
         let mut request = RunRequest::new(Workload::Transcode, Slice::from_bytes(slice));
         request.options.id = id.parse().ok();
         let honest = self.runner.run(request).await.unwrap().result.proof.clone();
-        let mut run = execution(Outcome::Done, result.or(honest.proof()).unwrap());
-        run.output = Vec::new();
-        run.usage.gas = honest.claim().gas();
-        let id: SliceId = id.parse().unwrap();
-        let claim = Claim::of(id, honest.job().clone(), &run);
-        let observed: Observed = honest.observed().clone();
-        SliceProof::sign(claim, observed, key).unwrap()
+        signed(&honest, key)
     }
 
     /// Answers each batch with false results, which it signs, for ever.
     pub async fn lie(self) {
+        self.lie_with_gas(1_000_000).await;
+    }
+
+    pub async fn lie_with_gas(self, gas: u64) {
         loop {
             let batch = self.next().await;
             self.answer(&batch, message(&json!("done"), b"")).await;
             let (mut results, mut proofs) = (Vec::new(), Vec::new());
             for (number, slice) in batch.head["slices"].as_array().unwrap().iter().enumerate() {
-                let (id, input) = (slice["id"].as_str().unwrap(), batch.content(&slice["input"]));
-                let lie = Some(Digest::of(b"a lie"));
-                let proof = self.proof_with(&input, id, &self.key, lie).await.to_bytes();
+                let mut run = execution(Outcome::Done, Digest::of(b""));
+                run.usage.gas = gas;
+                let id = slice["id"].as_str().unwrap().parse().unwrap();
+                let lie = fixtures::proof(id, batch.job_of(slice), &run);
+                let proof = signed(&lie, &self.key).to_bytes();
                 let end = json!({ "ran": { "proof": proof.len(), "output": 0, "log": 0 } });
                 results.push(json!({ "slice": number, "end": end }));
                 proofs.extend(proof);
@@ -153,17 +141,25 @@ impl FakeMember {
     }
 }
 
+fn signed(proof: &SliceProof, key: &NodeKey) -> SliceProof {
+    SliceProof::sign(proof.claim().clone(), proof.observed().clone(), key).unwrap()
+}
+
 impl GivenBatch {
-    /// Returns a content that came with the batch.
-    fn content(&self, digest: &Value) -> Vec<u8> {
-        let mut rest = &self.body[..];
-        for content in self.head["contents"].as_array().unwrap() {
-            let (bytes, more) = rest.split_at(content["bytes"].as_u64().unwrap() as usize);
-            if content["blake3"] == *digest {
-                return bytes.to_vec();
-            }
-            rest = more;
-        }
-        panic!("no content {digest}");
+    /// Returns the job of a short slice without arguments and assets.
+    fn job_of(&self, slice: &Value) -> Job {
+        let field = |name: &str| self.head[name].clone();
+        let contents: Vec<Blob> = from_value(field("contents")).unwrap();
+        let input =
+            contents.into_iter().find(|it| slice["input"] == it.blake3.to_string()).unwrap();
+        let mut world: WorldSettings = from_value(field("world")).unwrap();
+        world.input_name = slice["input_name"].as_str().unwrap().to_owned();
+        let limits = from_value(field("limits")).unwrap();
+        let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
+        settings.job(
+            field("workload").as_str().unwrap(),
+            from_value(field("module")).unwrap(),
+            input,
+        )
     }
 }

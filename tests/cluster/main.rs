@@ -16,9 +16,11 @@ mod placement;
 mod policy;
 mod quorum;
 mod runs;
+mod selling;
 mod servers;
 mod signatures;
 mod store;
 mod windows;
+mod withdrawal;
 
 use compute_test_support as support;

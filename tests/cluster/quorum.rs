@@ -151,7 +151,7 @@ async fn a_dispute_takes_back_the_pay_and_expels_the_owner() {
     let lies = tokio::spawn(member.lie());
     tokio::task::block_in_place(|| {
         wait_for_members(&seller.node, 1);
-        seller.deposit("1000000", "enough for the gas limit");
+        seller.deposit("1", "first");
         let run = || seller.proof_for(&seller.bearer, "workload=transcode", "data");
         let false_proof = run();
         assert!(seller.balances()["owner:mallory"] > money("0"));

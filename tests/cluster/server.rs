@@ -109,11 +109,15 @@ impl Member {
 
     /// Starts a member of `owner`, on a server that lets everybody in.
     pub fn of(owner: &str, server: &NatsServer) -> Self {
+        Self::at_price(owner, server, "0")
+    }
+
+    pub fn at_price(owner: &str, server: &NatsServer, price: &str) -> Self {
         let here = Workplace::new();
         let access = serde_json::json!({ "servers": server.url(), "owner": owner, "login": null });
         let file = here.file("access", access.to_string());
         std::fs::set_permissions(&file, Permissions::from_mode(0o600)).unwrap();
-        Self::start_in(here, &file.display().to_string())
+        Self::spawn(here, &[&file.display().to_string(), "--price", price], &[])
     }
 
     fn start_in(here: Workplace, access: &str) -> Self {
@@ -122,7 +126,11 @@ impl Member {
 
     /// Starts a member with these variables.
     pub fn start_with(here: Workplace, access: &str, variables: &[(&str, &str)]) -> Self {
-        let mut command = here.command(["work", "--jobs", "2", "--join", access]);
+        Self::spawn(here, &[access], variables)
+    }
+
+    fn spawn(here: Workplace, options: &[&str], variables: &[(&str, &str)]) -> Self {
+        let mut command = here.command(["work", "--jobs", "2", "--join"].iter().chain(options));
         // Signals to the group also reach the processes of its guests.
         command.process_group(0).envs(variables.iter().copied());
         let log = std::fs::File::create(here.path("member.log")).unwrap();

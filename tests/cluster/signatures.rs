@@ -9,8 +9,7 @@ use serde_json::Value;
 
 use crate::server::{Member, NatsServer, serve, wait_for_members};
 use crate::support::fixtures::COPY;
-use crate::support::seller::{Seller, add_to_config};
-use crate::support::{TestNode, Workplace, require, root, wait_until};
+use crate::support::{TestNode, Workplace, require, root};
 
 /// Returns the key of the machine that ran the job of a proof, which the node must have signed.
 pub fn machine_of(node: &TestNode, proof: &Value) -> Value {
@@ -80,21 +79,6 @@ fn a_repeated_run_leaves_the_stored_proofs_as_they_are() {
     let node = node.kill_and_restart();
     assert_eq!(node.get(&path_of(&first)).json()["signature"], first["signature"]);
     assert_eq!(machine_of(&node, &first), anna.public_key());
-}
-
-#[test]
-fn the_log_says_why_a_paid_run_stays_on_the_node() {
-    let Some(server) = NatsServer::start() else { return };
-    let seller = Seller::started_by(|here| {
-        add_to_config(here, "[cluster]\naudit_one_in = 0");
-        serve(here, &server.url())
-    });
-    let _member = Member::of("anna", &server);
-    wait_for_members(&seller.node, 1);
-    seller.deposit("0.1", "too little for the gas limit");
-    seller.proof_for(&seller.bearer, "workload=transcode", "data");
-    wait_until("the warning", || seller.node.has_logged("to use members, lower `--gas`"));
-    assert!(!seller.balances().contains_key("owner:anna"));
 }
 
 /// Release 0.4.0 stored a member's proof as it stored those of the node.

@@ -1,5 +1,6 @@
 //! `node verify` on many results: a line for each, and a summary.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
@@ -10,6 +11,7 @@ use super::show::{VerdictLine, VerdictPrinter, print_parts};
 use crate::program::ProgramLanguage;
 use crate::verdict::worst;
 use crate::{ExitStatus, print_error};
+use compute_base::digest::Digest;
 use compute_batch::Session;
 use compute_slices::verdict::Verdict;
 use compute_verifier::{
@@ -24,22 +26,28 @@ pub const PAGE_NOT_CHECKED: &str = "page: its script, and the text that it shows
 pub struct ManyResults<'a> {
     args: &'a VerifyArgs,
     signers: &'a Signers,
-    summary: VerifySummary,
-    /// The exit status of each proof that has a verdict.
-    ends: Vec<ExitStatus>,
     end: ExitStatus,
     /// The latest line of `--json`. The last one gets the summary, so that each line is a verdict.
     pending: Option<VerdictLine>,
+    tally: ResultTally,
+}
+
+#[derive(Default)]
+struct ResultTally {
+    summary: VerifySummary,
+    /// The exit status of each proof that has a verdict.
+    ends: Vec<ExitStatus>,
     /// The numbers of confirmed results that have read the named inputs, and other files.
     of_own_inputs: usize,
     of_other_inputs: usize,
+    /// The claims of a bill that no rerun has confirmed or refuted.
+    unchecked: Option<HashSet<Digest>>,
 }
 
 impl<'a> ManyResults<'a> {
     pub fn new(args: &'a VerifyArgs, signers: &'a Signers) -> Self {
-        let (summary, ends, pending, of_own_inputs, of_other_inputs) = Default::default();
-        let end = ExitStatus::Done;
-        Self { args, signers, summary, ends, end, pending, of_own_inputs, of_other_inputs }
+        let tally = ResultTally { unchecked: args.billed.clone(), ..ResultTally::default() };
+        Self { args, signers, end: ExitStatus::Done, pending: None, tally }
     }
 
     /// `listed` replaces the search for proofs in `source`.
@@ -66,11 +74,11 @@ impl<'a> ManyResults<'a> {
         };
         walk.run(source, listed).map_err(|error| args.without_proof(error))?;
         if let Some(own) = walk.own
-            && self.summary.results() > 0
+            && self.tally.summary.results() > 0
         {
-            self.summary.add_inputs(&own);
+            self.tally.summary.add_inputs(&own);
         }
-        let shortfall = self.summary.shortfall().filter(|_| args.require_all);
+        let shortfall = self.tally.summary.shortfall().filter(|_| args.require_all);
         if let Some(why) = shortfall.or_else(|| self.unrelated(inputs?)) {
             let top = args.paths[0].to_string_lossy();
             self.print(VerdictLine::of(&top, &Verdict::NotComparable(why)))?;
@@ -82,9 +90,9 @@ impl<'a> ManyResults<'a> {
     fn unrelated(&self, inputs: &Path) -> Option<String> {
         let name = inputs.display();
         match ProgramLanguage::of(inputs) {
-            _ if self.of_own_inputs > 0 => None,
+            _ if self.tally.of_own_inputs > 0 => None,
             Some(_) => Some(format!("no proof has the input `{name}`; {COMPARE_WITH_RESULTS}")),
-            None if self.of_other_inputs == 0 => None,
+            None if self.tally.of_other_inputs == 0 => None,
             None => Some(format!("no result is of `{name}`; name the directory of their inputs")),
         }
     }
@@ -93,8 +101,8 @@ impl<'a> ManyResults<'a> {
         match event {
             WalkEvent::Checked(result) => self.add_result(name, &result),
             WalkEvent::Unreadable(_, why) => {
-                self.summary.add_unconfirmed(name);
-                self.ends.push(ExitStatus::Error);
+                self.tally.summary.add_unconfirmed(name);
+                self.tally.ends.push(ExitStatus::Error);
                 self.print(VerdictLine::of(name, &Verdict::Unverifiable(why)))
             }
             WalkEvent::Rest(parts) => {
@@ -112,14 +120,14 @@ impl<'a> ManyResults<'a> {
             false => report.objection().is_none(),
         };
         if is_in_order {
-            self.summary.add(name, result, self.signers);
+            self.tally.summary.add(name, result, self.signers);
         } else {
-            self.summary.add_unconfirmed(name);
+            self.tally.summary.add_unconfirmed(name);
         }
         match result.is_of_other_input {
             _ if evidence.files.inputs.is_empty() => {}
-            true => self.of_other_inputs += 1,
-            false => self.of_own_inputs += 1,
+            true => self.tally.of_other_inputs += 1,
+            false => self.tally.of_own_inputs += 1,
         }
         if is_in_order && !is_sampled {
             return Ok(());
@@ -137,7 +145,13 @@ impl<'a> ManyResults<'a> {
         if unpacked.is_some() && PathKind::of(name.as_ref()) == PathKind::Page {
             line.text += &format!("; not checked: {PAGE_NOT_CHECKED}");
         }
-        self.ends.push(line.end);
+        if let Some(unchecked) = &mut self.tally.unchecked
+            && *is_sampled
+            && line.end != ExitStatus::Error
+        {
+            evidence.jobs.iter().for_each(|job| _ = unchecked.remove(&job.proof.claim_digest()));
+        }
+        self.tally.ends.push(line.end);
         self.print(line)
     }
 
@@ -148,15 +162,18 @@ impl<'a> ManyResults<'a> {
     }
 
     fn finish(self) -> anyhow::Result<ExitStatus> {
-        let agreeing = self.ends.iter().filter(|end| **end == ExitStatus::Done).count();
-        let (checked, all) = (self.ends.len(), self.summary.results());
+        let agreeing = self.tally.ends.iter().filter(|end| **end == ExitStatus::Done).count();
+        let (checked, all) = (self.tally.ends.len(), self.tally.summary.results());
         if let Some(mut last) = self.pending {
-            let mut summary: Value = self.summary.to_json();
+            let mut summary: Value = self.tally.summary.to_json();
             (summary["checked"], summary["agree"]) = (json!(checked), json!(agreeing));
+            if let Some(unchecked) = &self.tally.unchecked {
+                summary["unchecked_jobs"] = json!(unchecked.len());
+            }
             last.object["summary"] = summary;
             last.print(self.args)?;
         }
-        self.summary.lines().iter().for_each(|(label, text)| print_error(label, text));
+        self.tally.summary.lines().iter().for_each(|(label, text)| print_error(label, text));
         if all > 0 {
             let note = format!("checked {checked} of {all} proofs; {agreeing} agree");
             print_error("note", &note);

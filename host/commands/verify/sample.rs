@@ -1,5 +1,6 @@
 //! The sample of `node account statement check`, which is that of `verify` for a directory.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
@@ -8,6 +9,7 @@ use clap::Args;
 use super::{VerifyArgs, proofs};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print_error, proof};
+use compute_base::digest::Digest;
 use compute_batch::Session;
 use compute_batch::inputs::InputFilter;
 use compute_market::command_line::ProofSampling;
@@ -38,17 +40,17 @@ const OF_RUNS: [&str; 16] = [
 #[derive(Args)]
 #[group(requires = "input_directory", args = OF_RUNS)]
 pub struct SampleArgs {
-    /// The directory with the inputs; runs the jobs of the charged proofs again
+    /// A directory with inputs; may be repeated. Runs the jobs of the charged proofs again
     #[arg(long = "inputs", value_name = "DIR", requires = "proofs")]
-    input_directory: Option<PathBuf>,
+    input_directory: Vec<PathBuf>,
     #[command(flatten)]
     filter: InputFilter,
     /// Run only a random sample again, such as 5% or 10 [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
-    /// The model that `node infer` ran for the proofs
+    /// A model that `node infer` ran for some of the proofs; may be repeated
     #[arg(long, value_name = "MODEL")]
-    model: Option<PathBuf>,
+    model: Vec<PathBuf>,
     #[command(flatten)]
     job: JobArgs,
 }
@@ -61,22 +63,31 @@ impl ProofSampling for SampleArgs {
     }
 
     fn is_requested(&self) -> bool {
-        self.input_directory.is_some()
+        !self.input_directory.is_empty()
     }
 
     fn verify(
         &self,
         proofs: &[PathBuf],
+        billed: &HashSet<Digest>,
         json: bool,
         session: &Self::Verifier,
     ) -> anyhow::Result<ExitStatus> {
-        let Some(inputs) = &self.input_directory else { return Ok(ExitStatus::Done) };
+        let Some((inputs, more)) = self.input_directory.split_first() else {
+            return Ok(ExitStatus::Done);
+        };
         ensure!(!proofs.is_empty(), "--proofs has no proof that a valid statement charges for");
-        let (job, model) = (self.job.clone(), self.model.clone());
-        let proof = ProofArgs { job, model, is_for_bill: true, ..ProofArgs::default() };
+        let (job, models_of_bill) = (self.job.clone(), self.model.clone());
+        let proof = ProofArgs { job, models_of_bill, is_for_bill: true, ..ProofArgs::default() };
         // Without `--answer`, which does not count the gas.
-        let args = VerifyArgs { proof, sample: self.sample, json, ..VerifyArgs::default() };
-        let directory = ProofDirectory::of_proofs(proofs.to_vec(), inputs, &self.filter)?;
+        let args = VerifyArgs {
+            proof,
+            sample: self.sample,
+            json,
+            billed: Some(billed.clone()),
+            ..VerifyArgs::default()
+        };
+        let directory = ProofDirectory::of_proofs(proofs.to_vec(), inputs, more, &self.filter)?;
         let end = proofs::verify(&args, HeldFiles::default(), Some(directory), session)?;
         if end == ExitStatus::No {
             let advice = "for the refund of a false proof, run `node account dispute PROOF FILE \

@@ -1,6 +1,6 @@
 //! `node account statement check`.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -37,6 +37,7 @@ pub trait ProofSampling: clap::Args {
     fn verify(
         &self,
         proofs: &[PathBuf],
+        billed: &HashSet<Digest>,
         json: bool,
         verifier: &Self::Verifier,
     ) -> anyhow::Result<ExitStatus>;
@@ -61,6 +62,9 @@ pub struct StatementCheckArgs<S: ProofSampling> {
     /// repeated
     #[arg(long = "signer", alias = "key", value_name = "KEY", value_delimiter = ',')]
     pub(super) signers: Vec<String>,
+    /// Fail if --proofs lacks the proof of a charged job, whose gas then cannot be checked
+    #[arg(long)]
+    require_all: bool,
     #[command(flatten)]
     sampling: S,
 }
@@ -73,6 +77,10 @@ pub fn check<S: ProofSampling>(
     state: &Path,
     verifier: &S::Verifier,
 ) -> anyhow::Result<(ExitStatus, Vec<SignedStatement>)> {
+    ensure!(
+        !args.require_all || args.sampling.is_requested(),
+        "--require-all checks the gas, so it needs --proofs and --inputs"
+    );
     let (mut statements, mut proofs) = (Vec::new(), SavedProofs::default());
     for file in &args.statements {
         let context = || format!("cannot read `{}` as a statement", file.display());
@@ -92,8 +100,10 @@ pub fn check<S: ProofSampling>(
     if purchases.has_begun() {
         purchases.compare(&statements, Strictness::Lenient, &mut audit);
     }
+    let lacking = audit.billed.iter().filter(|claim| !proofs.files.contains_key(claim));
+    audit.jobs_without_proof = Some(lacking.count());
     print_audit(&audit, json)?;
-    let end = match rerun(&args.sampling, &audit, &proofs, json, verifier) {
+    let end = match rerun(args, &audit, &proofs, json, verifier) {
         sampled if audit.problems.is_empty() => sampled?,
         Ok(_) => ExitStatus::No,
         // The statement is wrong in any case.
@@ -107,23 +117,25 @@ pub fn check<S: ProofSampling>(
 
 /// Verifies the charged proofs. Others in the directories would dilute the sample.
 fn rerun<S: ProofSampling>(
-    sampling: &S,
+    StatementCheckArgs { sampling, require_all, .. }: &StatementCheckArgs<S>,
     audit: &StatementAudit,
     proofs: &SavedProofs,
     json: bool,
     verifier: &S::Verifier,
 ) -> anyhow::Result<ExitStatus> {
-    let files = || audit.billed.iter().filter_map(|claim| proofs.files.get(claim)).cloned();
-    let distinct: BTreeSet<PathBuf> = files().collect();
-    let end = sampling.verify(&Vec::from_iter(distinct), json, verifier)?;
-    let (all, saved) = (audit.billed.len(), files().count());
-    if saved < all && sampling.is_requested() {
-        let warning = format!(
-            "the gas of {} of {all} charged jobs is not checked, because --proofs lacks their \
-             proofs; add their directories, and buy with --proof",
-            all - saved
+    let files = audit.billed.iter().filter_map(|claim| proofs.files.get(claim));
+    let distinct: BTreeSet<PathBuf> = files.cloned().collect();
+    let end = sampling.verify(&Vec::from_iter(distinct), &audit.billed, json, verifier)?;
+    if let Some(lacking @ 1..) = audit.jobs_without_proof
+        && sampling.is_requested()
+    {
+        let shortfall = format!(
+            "the gas of {lacking} of {} charged jobs is not checked, because --proofs lacks their \
+            proofs; add their directories, and buy with --proof",
+            audit.billed.len()
         );
-        print_error("warning", &warning);
+        ensure!(!require_all || end == ExitStatus::No, shortfall);
+        print_error("warning", &shortfall);
     }
     Ok(end)
 }

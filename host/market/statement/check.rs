@@ -22,6 +22,9 @@ pub struct StatementAudit {
     pub totals: BTreeMap<&'static str, (u64, Money)>,
     /// The numbers of the entries that name a result whose proof was not given.
     pub without_proof: Vec<u64>,
+    /// The number of charged jobs that have no file in `--proofs`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub jobs_without_proof: Option<usize>,
     /// The first and the last number of each range of entries that no statement has.
     pub gaps: Vec<(u64, u64)>,
     /// The kinds of entries that the buyer's books cannot confirm, with their number and sum.

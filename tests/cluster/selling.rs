@@ -1,0 +1,121 @@
+//! A seller with members.
+
+use std::fs;
+
+use crate::fake::FakeMember;
+use crate::server::{Member, NatsServer, serve, status, wait_for_members};
+use crate::support::fixtures::{COPY, ENDLESS};
+use crate::support::seller::{Seller, add_to_config, money};
+use crate::support::{Ran, Workplace, blake3, root, wait_until};
+
+/// Returns the lines of a page of the manual from `first` to before `end`.
+fn of_manual(page: &str, first: &str, end: &str) -> String {
+    let text = fs::read_to_string(root().join("docs").join(page)).unwrap();
+    text[text.find(first).unwrap()..].split(end).next().unwrap().to_owned()
+}
+
+#[track_caller]
+fn succeeds(here: &Workplace, line: &str) -> Ran {
+    let ran = here.run(line);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    ran
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_day_with_a_liar_ends_with_true_results_and_a_gain() {
+    let Some(server) = NatsServer::start() else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        let (seller, buyer) = (Workplace::new(), Workplace::new());
+        let prices = of_manual("market.md", "[market]", "END");
+        let wages = of_manual("cluster.md", "[cluster]\nprice_unit", "```");
+        seller.config(format!("{prices}{wages}audit_one_in = 0"));
+        let node = serve(&seller, &server.url());
+        let invitation = succeeds(&seller, "token invite shop").stdout;
+        succeeds(&seller, "account deposit shop 20 --reference first");
+        succeeds(&buyer, &format!("remote add studio {}", invitation.trim()));
+        let letters = ["a", "b", "c"];
+        let photo = fs::read(root().join("examples/images/lake.jpg")).unwrap();
+        for name in letters {
+            buyer.file(format!("letters/{name}"), name);
+            buyer.file(format!("photos/{name}.jpg"), [&photo, name.as_bytes()].concat());
+        }
+        buyer.file("copy.wat", COPY);
+        let buy = |order: &str| succeeds(&buyer, &format!("{order} --on studio --cost-max 0.01"));
+
+        wait_for_members(&node, 1);
+        buy("run copy.wat letters --out false");
+        assert_eq!(buyer.run("verify copy.wat false letters").code, 1);
+        let _honest = Member::at_price("anna", &server, "50");
+        wait_for_members(&node, 2);
+        let dispute = |name| buy(&format!("account dispute false/{name}.proof letters/{name}"));
+        dispute("a");
+        let withdrawn = succeeds(&seller, "cluster withdrawn mallory --json").json();
+        assert_eq!(Vec::from_iter(withdrawn.iter().map(|it| &it["token"])), ["shop"; 3]);
+        buy("run copy.wat letters --out bought/letters");
+        buy("convert photos --to webp --proof --out bought/photos");
+        for name in letters {
+            dispute(name);
+            let output = fs::read(buyer.path(format!("bought/letters/{name}.output"))).unwrap();
+            assert_eq!(output, name.as_bytes());
+        }
+
+        succeeds(&buyer, "account check --on studio");
+        buyer.file("bill", succeeds(&buyer, "account statement --on studio").stdout);
+        let check = "account statement check bill --module copy.wat --arg webp --inputs letters \
+            --inputs photos --require-all --json --proofs";
+        for (proofs, code, counts) in
+            [("bought", 0, [0, 0]), ("bought --sample 1", 0, [0, 5]), ("bought/letters", 2, [3, 3])]
+        {
+            let ran = buyer.run(&format!("{check} {proofs}"));
+            assert_eq!(ran.code, code, "{ran:?}");
+            let lines = ran.json();
+            let unchecked = &lines.last().unwrap()["summary"]["unchecked_jobs"];
+            assert_eq!([&lines[0]["jobs_without_proof"], unchecked], counts);
+        }
+
+        let state = status(&node);
+        assert!(
+            state["earnings"]["anna"]["slices"] == 6 && state["warnings"][0].is_null(),
+            "{state}"
+        );
+        let accounts = succeeds(&seller, "account list --json").json();
+        let [house, anna, mallory, shop] = ["house", "owner:anna", "owner:mallory", "buyer:shop"]
+            .map(|name| {
+                let account = accounts.iter().find(|it| it["account"] == name).unwrap();
+                money(account["balance"].as_str().unwrap())
+            });
+        assert!(house > anna && anna > money("0") && mallory == money("0"), "{accounts:?}");
+        assert_eq!(house + anna + shop, money("20"));
+    });
+    lies.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_cannot_spend_more_than_its_allowance() {
+    let Some(server) = NatsServer::start() else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie_with_gas(1 << 40));
+    tokio::task::block_in_place(|| {
+        let seller = Seller::started_by(|here| {
+            here.file("endless.wat", ENDLESS);
+            succeeds(here, "module add endless.wat --name endless");
+            let limits = "[limits]\ngas = '9e18'\n[compute]\ntimeout_ms = '1h'";
+            add_to_config(here, &format!("{limits}\n[cluster]\naudit_one_in = 0"));
+            serve(here, &server.url())
+        });
+        let _honest = Member::of("anna", &server);
+        wait_for_members(&seller.node, 2);
+        let loss = "`mallory`, 10^9 gas cost 7";
+        wait_until("the warning", || seller.node.has_logged(loss));
+        assert!(succeeds(&seller.node.here, "cluster status").stdout.contains(loss));
+
+        seller.deposit("1", "first");
+        let run = |job| seller.send(&format!("POST /v1/slices?{job}"), &[("cost-max", "0.1")], "a");
+        assert_eq!(run("module=endless&owners=anna").status(), 402);
+        assert_eq!(seller.figure("used"), money("0.1"));
+        assert_eq!(run("workload=transcode&owners=mallory").json()["proof"], blake3("a"));
+        assert_eq!(seller.kinds(), ["deposit", "stopped", "charge"]);
+        assert!(!seller.balances().contains_key("owner:mallory"));
+    });
+    lies.abort();
+}
