@@ -10,6 +10,7 @@ use std::path::Path;
 use ignore::gitignore::Gitignore;
 
 use crate::file_rules::{FileRules, from_top, is_ignored_by};
+use compute_base::text::short_list;
 use compute_base::time::unix_ms;
 use compute_view::session::{FILES_BYTES_MAX, FILES_MAX};
 
@@ -206,16 +207,12 @@ impl FileListing {
     pub fn surplus_note(&self) -> Option<String> {
         let mut paths: Vec<&String> = self.surplus.iter().collect();
         paths.sort_by_key(|path| path.trim_end_matches('/').matches('/').count());
-        let named: Vec<_> = paths.iter().take(NAMED_MAX).map(|path| format!("`{path}`")).collect();
-        let more = match paths.len() - named.len() {
-            0 => String::new(),
-            count => format!(" and {count} more"),
-        };
+        let named = paths.iter().take(NAMED_MAX).map(|path| format!("`{path}`"));
         (!paths.is_empty()).then(|| {
             format!(
-                "not in the sandbox, which holds {FILES_MAX} files with {} MiB: {}{more}",
+                "not in the sandbox, which holds {FILES_MAX} files with {} MiB: {}",
                 FILES_BYTES_MAX >> 20,
-                named.join(", ")
+                short_list(named, paths.len())
             )
         })
     }

@@ -13,6 +13,7 @@ use crate::listing::Lister;
 use compute_base::digest::Digest;
 use compute_base::private_file::{open_regular, read_shared};
 use compute_base::storage::digest_of;
+use compute_base::text::short_list;
 
 /// Most names in a short list. The rest is counted.
 pub const LISTED_MAX: usize = 30;
@@ -164,6 +165,5 @@ pub fn name_list(causes: &BTreeMap<String, String>, names_max: usize) -> String 
             _ => format!("{count} files in `{name}`"),
         });
     }
-    shown.extend((rest > 0).then(|| format!("and {rest} more")));
-    shown.join(", ")
+    short_list(&shown, shown.len() + rest)
 }

@@ -33,6 +33,7 @@ use crate::workspace::Workspace;
 use compute_base::private_file::sync_directory_of;
 use compute_base::program;
 use compute_base::storage::if_exists;
+use compute_base::text::shell_word;
 use compute_view::session::{StepHead, StepOutput};
 
 const OTHERS_READ: u32 = 0o004;
@@ -191,8 +192,8 @@ impl Workspace {
         let formers = plan.changed_files().filter(|(_, it)| it.before.is_some()).count();
         let mut notes = Vec::new();
         if let Some(directory) = self.users_path().filter(|_| formers > 0) {
-            let directory = directory.replace('\'', r"'\''");
-            let command = format!("{} session restore '{directory}'", program::name());
+            let directory = shell_word(directory);
+            let command = format!("{} session restore {directory}", program::name());
             notes.push(format!("the user can undo this with `{command} --step {number}`"));
         }
         for (path, change) in plan.changed_files() {

@@ -3,26 +3,35 @@
 
 mod encoding;
 
+use std::ffi::OsStr;
+use std::fmt::Display;
+
 pub use self::encoding::{NotText, decoded, decoded_of_windows, plain};
 pub(crate) use self::encoding::{filled_lines, plain_lines};
 pub use compute_proof::explained;
+pub use compute_proof::shown::printable;
 
-/// Escapes control characters in `text`, and characters that change the direction of writing. The
-/// result cannot control a terminal, imitate another line, or be displayed backwards.
-pub fn printable(text: &str) -> String {
-    let mut line = String::with_capacity(text.len());
-    for c in text.chars() {
-        let is_direction_mark = matches!(
-            c,
-            '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
-        );
-        if is_direction_mark || c.is_control() {
-            line.extend(c.escape_default())
-        } else {
-            line.push(c)
-        }
+/// Quotes a word for a shell, so that it cannot control a terminal either.
+#[doc(hidden)]
+pub fn shell_word(word: impl AsRef<OsStr>) -> String {
+    let word = word.as_ref();
+    if let Some(text) = word.to_str()
+        && printable(text) == text
+        && let Ok(quoted) = shlex::try_quote(text)
+    {
+        return quoted.into_owned();
     }
-    line
+    format!("$'{}'", word.as_encoded_bytes().escape_ascii())
+}
+
+/// Lists the first of `total` items, and counts the others: `a, b and 3 more`.
+#[doc(hidden)]
+pub fn short_list(first: impl IntoIterator<Item: Display>, total: usize) -> String {
+    let first: Vec<String> = first.into_iter().map(|item| item.to_string()).collect();
+    match total.saturating_sub(first.len()) {
+        0 => first.join(", "),
+        more => format!("{} and {more} more", first.join(", ")),
+    }
 }
 
 /// Lets serde write types as their `Display` does, and read them by their `FromStr`, which checks
@@ -93,7 +102,7 @@ mod tests {
 
     #[test]
     fn printable_text_cannot_control_a_terminal() {
-        assert_eq!(printable("a\x1b[2J\r\n"), "a\\u{1b}[2J\\r\\n");
+        assert_eq!(printable("a\x1b[2J\r\n\u{2028}"), "a\\u{1b}[2J\\r\\n\\u{2028}");
         assert_eq!(printable("txt.\u{202e}elif ä \u{2066}"), "txt.\\u{202e}elif ä \\u{2066}");
     }
 }

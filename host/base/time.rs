@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime};
 
+use compute_proof::shown::YEAR_10000_MS;
+
 /// Source of the time. It is an argument, so that a test can set the time.
 pub type Clock = fn() -> u64;
 
@@ -22,7 +24,6 @@ pub fn millis(duration: Duration) -> u64 {
 
 /// Formats a time as in RFC 3339. A year that RFC 3339 cannot write is given in words.
 pub fn timestamp(unix_ms: u64) -> String {
-    const YEAR_10000_MS: u64 = 253_402_300_800_000;
     let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(unix_ms));
     match time {
         Some(time) if unix_ms < YEAR_10000_MS => humantime::format_rfc3339_millis(time).to_string(),

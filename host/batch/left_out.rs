@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 
+use compute_base::text::short_list;
 use compute_interface::terminal::print_error;
 
 /// Names or extensions in one note.
@@ -49,11 +50,7 @@ impl LeftOut {
 
 /// Names the first paths, and counts the others.
 pub fn first_of(paths: &[String]) -> String {
-    let named = paths[..paths.len().min(NAMED_MAX)].join("`, `");
-    match paths.len().saturating_sub(NAMED_MAX) {
-        0 => format!("`{named}`"),
-        more => format!("`{named}` and {more} more"),
-    }
+    short_list(paths.iter().take(NAMED_MAX).map(|path| format!("`{path}`")), paths.len())
 }
 
 /// Counts files by their extensions, the most frequent first: `12 .nef, 3 .pdf`.

@@ -6,6 +6,7 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::{print_error, printable};
+use compute_base::text::short_list;
 use compute_rerun::{Profile, ProfileEntry};
 use compute_sandbox::{ComponentSummary, GateLimits, GateReport, LIMITS, Limit};
 
@@ -76,14 +77,10 @@ pub fn facts(report: &GateReport, limits: &GateLimits) -> Vec<(&'static str, Str
 /// Joins the first items with commas, and counts the others.
 pub fn list<T: AsRef<str>>(items: &[T]) -> String {
     const SHOWN_MAX: usize = 20;
-    let mut shown: Vec<&str> = items.iter().take(SHOWN_MAX).map(AsRef::as_ref).collect();
-    let more = format!("and {} more", items.len().saturating_sub(SHOWN_MAX));
     match items.len() {
-        0 => return "none".to_owned(),
-        1..=SHOWN_MAX => {}
-        _ => shown.push(&more),
+        0 => "none".to_owned(),
+        total => short_list(items.iter().take(SHOWN_MAX).map(AsRef::as_ref), total),
     }
-    shown.join(", ")
 }
 
 /// Returns the limits of which the module uses the largest fraction.

@@ -1,12 +1,12 @@
 //! `ComparedGuest`: a guest with its job, and the commands that repeat its runs.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use compute_base::program;
-use compute_base::text::printable;
+use compute_base::text::shell_word;
 use compute_batch::files;
 use compute_batch::inputs::InputFile;
 use compute_rerun::{
@@ -101,24 +101,13 @@ impl ComparedGuest {
     ) -> Vec<String> {
         let is_like_option = matches!(input.as_os_str().as_encoded_bytes(), [b'-', _, ..]);
         let input = Path::new(if is_like_option { "." } else { "" }).join(input);
-        let mut pieces = vec![format!("{} {subcommand}", program::name()), quoted(input.as_ref())];
+        let mut pieces = vec![format!("{} {subcommand}", program::name()), shell_word(input)];
         let hidden = [("--seed", hidden.seed.to_string().into()), ("--time", hidden.time().into())];
         for (option, value) in self.options.iter().chain(&hidden).chain(more) {
-            pieces.push(format!("{option} {}", quoted(value)));
+            pieces.push(format!("{option} {}", shell_word(value)));
         }
         pieces
     }
-}
-
-/// Quotes a word for a shell, so that it cannot control a terminal either.
-fn quoted(word: &OsStr) -> String {
-    if let Some(text) = word.to_str()
-        && printable(text) == text
-        && let Ok(quoted) = shlex::try_quote(text)
-    {
-        return quoted.into_owned();
-    }
-    format!("$'{}'", word.as_encoded_bytes().escape_ascii())
 }
 
 /// The results of jobs, and the median time of their runs.

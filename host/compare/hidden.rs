@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use compute_proof::shown::YEAR_10000_MS;
 use compute_sandbox::WorldSettings;
 use serde::Serialize;
 
@@ -22,8 +23,6 @@ const GAS_BUDGET: u64 = 10_000_000_000;
 /// 2029 to 2037, before a 32-bit `time_t` overflows.
 const TIME_STEP_MS: u64 = ((398 * 24 + 6) * 3_600 + 23 * 60 + 17) * 1_000 + 123;
 const TIME_STEPS_MIN: u64 = 26;
-/// The start of the year 10000, which `--time` cannot name.
-const TIME_END_MS: u64 = 253_402_300_800_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -62,7 +61,7 @@ impl HiddenInput {
             Self::Seed => values.seed = values.seed.wrapping_add(step),
             Self::Time => {
                 let later_ms = values.time_unix_ms + (TIME_STEPS_MIN + step) * TIME_STEP_MS;
-                values.time_unix_ms = later_ms % TIME_END_MS;
+                values.time_unix_ms = later_ms % YEAR_10000_MS;
             }
         }
         values

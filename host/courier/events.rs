@@ -6,7 +6,6 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use compute_folders::SentFolder;
-use indicatif::HumanCount;
 use serde::{Deserialize, Serialize};
 
 use super::store::{
@@ -17,6 +16,7 @@ use super::{Courier, FlushEvent, Peer, Summary};
 use crate::base::binary::Binary;
 use crate::key::{KeyName, PublicKey};
 use crate::proof::Blob;
+use compute_base::text::short_list;
 
 /// One reply to a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -315,11 +315,7 @@ pub(super) fn report_notices(
 pub fn listed(paths: &[impl AsRef<Path>]) -> String {
     const NAMED_MAX: usize = 5;
     let named = paths.iter().take(NAMED_MAX).map(|path| format!("`{}`", path.as_ref().display()));
-    let named = named.collect::<Vec<_>>().join(", ");
-    match paths.len().saturating_sub(NAMED_MAX) {
-        0 => named,
-        more => format!("{named} and {} more", HumanCount(more as u64)),
-    }
+    short_list(named, paths.len())
 }
 
 pub(super) fn peer_line(courier: &Courier, peer: &Peer) -> PeerLine {

@@ -7,13 +7,11 @@ use crate::programs::{KnownInterpreter, program_name};
 use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_primitives::digest::Digest;
 use compute_primitives::settings::{ROOT_TREE, SCRIPT_ASSET};
+use compute_proof::shown::YEAR_10000_MS;
 use compute_proof::{Job, SliceProof};
 
 /// The reason for `not checked: program`.
 pub const SENDERS_PROGRAM: &str = "it came with the proof, and could compute anything";
-
-/// RFC 3339 has no later times.
-const YEAR_10000_MS: u64 = 253_402_300_800_000;
 
 /// A job, with what a verifier knows beyond its digests.
 pub struct JobWording<'a> {

@@ -5,6 +5,7 @@
 pub mod paths;
 // The reader of packs and pages.
 pub mod pack;
+mod media;
 mod verdict;
 mod report;
 mod programs;
@@ -14,6 +15,7 @@ mod claim;
 
 pub use self::claim::{JobWording, SENDERS_PROGRAM, split_texts};
 pub use self::job_files::{JobFile, JobFileRole, assets_of, check_job_names};
+pub use self::media::media_type;
 pub use self::programs::{INTERPRETERS, KnownInterpreter, program_name, workload_name};
 pub use self::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 pub use self::result::{MediaConverter, ResultLayout, format_of, is_tree};

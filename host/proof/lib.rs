@@ -6,6 +6,8 @@
 
 // Messages of parsers in plain words.
 mod explain;
+#[doc(hidden)]
+pub mod shown;
 // Keys of nodes, and their signatures.
 pub mod key;
 mod names;

@@ -14,6 +14,7 @@ use crate::report::{PartRole, PartStatus};
 use crate::results::CheckedResult;
 use crate::signers::Signers;
 use compute_base::digest::Digest;
+use compute_base::text::short_list;
 use compute_batch::inputs::InputFile;
 use compute_interface::figures::counted;
 use compute_layout::paths::normal_name;
@@ -36,10 +37,7 @@ impl NamedFiles {
     }
 
     fn text(&self) -> String {
-        match (self.names.join("`, `"), self.count - self.names.len() as u64) {
-            (names, 0) => format!("`{names}`"),
-            (names, more) => format!("`{names}`, and {more} more"),
-        }
+        short_list(self.names.iter().map(|name| format!("`{name}`")), self.count as usize)
     }
 }
 

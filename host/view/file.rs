@@ -1,5 +1,6 @@
 //! Files, each shown by its content: an image, audio, a video, a table or text.
 
+pub use compute_layout::media_type;
 use maud::{Markup, html};
 
 use crate::table::table;
@@ -103,24 +104,6 @@ impl<'a> ShownFile<'a> {
             "(" (self.size) @if self.size == 1 { " byte)" } @else { " bytes)" }
         }
     }
-}
-
-/// Returns the media type of a file by its first bytes. SVG has none, because it can run scripts.
-pub fn media_type(head: &[u8]) -> Option<&'static str> {
-    Some(match head {
-        [0x89, b'P', b'N', b'G', ..] => "image/png",
-        [0xff, 0xd8, 0xff, ..] => "image/jpeg",
-        [b'G', b'I', b'F', b'8', ..] => "image/gif",
-        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'E', b'B', b'P', ..] => "image/webp",
-        [_, _, _, _, b'f', b't', b'y', b'p', b'a', b'v', b'i', b'f', ..] => "image/avif",
-        [_, _, _, _, b'f', b't', b'y', b'p', b'i', b's', b'o', b'm', ..] => "video/mp4",
-        [0x1a, 0x45, 0xdf, 0xa3, ..] => "video/webm",
-        [b'R', b'I', b'F', b'F', _, _, _, _, b'W', b'A', b'V', b'E', ..] => "audio/wav",
-        [b'f', b'L', b'a', b'C', ..] => "audio/flac",
-        [b'O', b'g', b'g', b'S', ..] => "audio/ogg",
-        [b'I', b'D', b'3', ..] => "audio/mpeg",
-        _ => return None,
-    })
 }
 
 /// Renders a file without a heading.

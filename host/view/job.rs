@@ -8,13 +8,11 @@ use crate::file::{ShownFile, outputs};
 use crate::text::{TEXT_BYTES_MAX, block, printable};
 use compute_layout::{JobWording, program_name, split_texts};
 use compute_primitives::digest::Digest;
+use compute_proof::shown::YEAR_10000_MS;
 use compute_proof::{SliceProof, likely_args};
 
 /// Longest end of a log that is shown.
 const LOG_BYTES_MAX: usize = 64 << 10;
-
-/// RFC 3339 has no later times.
-const YEAR_10000_MS: u64 = 253_402_300_800_000;
 
 /// A job with those of its files that are at hand. The caller has compared them with the proof.
 #[derive(Default)]

@@ -1,5 +1,7 @@
 //! Text as it was signed. Only bytes that a browser would hide or obey are shown as escapes.
 
+use compute_proof::shown::is_hidden;
+pub use compute_proof::shown::printable;
 use maud::{Markup, PreEscaped, Render as _, html};
 
 /// Longest part of a file that is shown as text.
@@ -7,22 +9,6 @@ pub const TEXT_BYTES_MAX: usize = 256 << 10;
 
 /// Text in an older encoding has at most one invalid byte in this many.
 const BYTES_PER_INVALID: usize = 5;
-
-/// Returns whether a character is a control, or changes the direction of writing.
-fn is_hidden(letter: char) -> bool {
-    letter.is_control()
-        || matches!(letter, '\u{61c}' | '\u{200e}' | '\u{200f}')
-        || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
-
-/// Returns a name as one line that hides nothing.
-pub fn printable(name: &str) -> String {
-    let mut line = String::new();
-    for letter in name.chars() {
-        if is_hidden(letter) { line.extend(letter.escape_default()) } else { line.push(letter) }
-    }
-    line
-}
 
 /// Renders code, a log or any other text. `label` is for screen readers.
 pub fn text(label: &str, bytes: &[u8]) -> Markup {

@@ -69,7 +69,7 @@ fn a_short_list_counts_all_and_prefers_rare_names() {
     let logs = (0..9).map(|number| format!("{number}.log")).chain(["z.pem".into()]);
     let data = (0..9).map(|number| (format!("data/{number}"), "data/".into()));
     let causes = logs.map(|it| (it.clone(), it)).chain(data).collect();
-    assert_eq!(name_list(&causes, 3), "`z.pem`, 9 files in `data/`, `0.log`, and 8 more");
+    assert_eq!(name_list(&causes, 3), "`z.pem`, 9 files in `data/`, `0.log` and 8 more");
 }
 
 #[test]

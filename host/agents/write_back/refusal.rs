@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use compute_base::text::printable;
+use compute_base::text::{printable, short_list};
 
 /// Most causes, paths for each, and bytes of a path that are shown. A model gets all of that.
 const CAUSES_MAX: usize = 16;
@@ -52,9 +52,5 @@ pub fn first_of(paths: &[String]) -> String {
         let rest = if path.len() > PATH_BYTES_MAX { "..." } else { "" };
         format!("`{}{rest}`", printable(&path[..path.floor_char_boundary(PATH_BYTES_MAX)]))
     };
-    let named = paths.iter().take(NAMED_MAX).map(quoted).collect::<Vec<_>>().join(", ");
-    match paths.len().saturating_sub(NAMED_MAX) {
-        0 => named,
-        more => format!("{named} and {more} more"),
-    }
+    short_list(paths.iter().take(NAMED_MAX).map(quoted), paths.len())
 }

@@ -29,6 +29,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::StatVfsMountFlags;
 
 use super::directory_of;
+use crate::text::shell_word;
 
 const ROOT: u32 = 0;
 
@@ -83,7 +84,7 @@ pub(super) fn check_shared_secret(path: &Path, metadata: &Metadata) -> io::Resul
     if metadata.mode() & OTHERS & !allowed == 0 {
         return Ok(());
     }
-    let change = format!("remove other access with `chmod g-wx,o= {}`", shell_quoted(path));
+    let change = format!("remove other access with `chmod g-wx,o= {}`", shell_word(path));
     Err(refusal_with(path, metadata, "its owner and a group", change))
 }
 
@@ -133,7 +134,7 @@ pub fn is_not_private(error: &io::Error) -> bool {
 }
 
 pub(super) fn refusal(path: &Path, metadata: &Metadata) -> io::Error {
-    let (uid, user, quoted) = (metadata.uid(), user(), shell_quoted(path));
+    let (uid, user, quoted) = (metadata.uid(), user(), shell_word(path));
     let change = if uid == user {
         format!("remove the access of others with `chmod -R go= {quoted}`")
     } else {
@@ -195,16 +196,5 @@ pub(super) fn explain(path: &Path, error: io::Error) -> io::Error {
             io::Error::new(error.kind(), NotReadable { user: user(), uid, gid, mode })
         }
         _ => error,
-    }
-}
-
-fn shell_quoted(path: &Path) -> String {
-    let text = path.display().to_string();
-    let is_plain =
-        text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+,:@%=".contains(&byte));
-    if is_plain && !text.starts_with('-') {
-        text
-    } else {
-        format!("'{}'", text.replace('\'', r"'\''"))
     }
 }

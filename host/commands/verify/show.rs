@@ -6,6 +6,7 @@ use super::VerifyArgs;
 use crate::verdict::exit_status;
 use crate::{ExitStatus, print, print_error, printable};
 use compute_agents::{OutsideChange, OutsideChangeKind};
+use compute_base::text::short_list;
 use compute_interface::color;
 use compute_interface::terminal::is_broken_pipe;
 use compute_slices::verdict::Verdict;
@@ -203,11 +204,10 @@ fn outside_summary(changes: &[OutsideChange]) -> String {
         Some(step) => format!("`{path}` (step {step})"),
         None => format!("`{path}` (after the last step)"),
     });
-    let shown = shown.take(NAMED_MAX).collect::<Vec<_>>().join(", ");
+    let shown = short_list(shown.take(NAMED_MAX), changes.len());
     match changes.len() {
         0 => String::new(),
-        1..=NAMED_MAX => format!("; changed from outside: {shown}{computed}"),
-        all => format!("; changed from outside: {shown}, and {} more{computed}", all - NAMED_MAX),
+        _ => format!("; changed from outside: {shown}{computed}"),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use compute_base::program;
-use compute_base::text::printable;
+use compute_base::text::{printable, short_list};
 use compute_interface::figures::{count, counted};
 use compute_slices::verdict::Verdict;
 use textwrap::{Options, WordSplitter};
@@ -123,9 +123,9 @@ impl ComparisonReport {
             let differs = matches!(verdict, Verdict::Disagree(_));
             let label = if differs { "differs" } else { "undecided" };
             paragraph(&mut text, label, verdict.why().unwrap_or_default());
-            let mut list = names[..names.len().min(NAMES_MAX)].join(", ");
+            let mut list = short_list(names.iter().take(NAMES_MAX), names.len());
             if names.len() > NAMES_MAX {
-                list += &format!(" and {} more, which --json names", names.len() - NAMES_MAX);
+                list += ", which --json names";
             }
             wrap(&mut text, "  for ", 6, &list);
         }

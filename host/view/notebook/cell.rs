@@ -10,15 +10,13 @@ use crate::text::{TEXT_BYTES_MAX, block, printable, text};
 use compute_layout::JobWording;
 use compute_primitives::digest::Digest;
 use compute_proof::SliceProof;
+use compute_proof::shown::YEAR_10000_MS;
 
 /// Most figures, written files and removed files that a cell shows, each.
 const FILES_MAX: usize = 50;
 
 /// Longest preview of a written file, and the shown end of a long output.
 const PREVIEW_BYTES_MAX: usize = 8 << 10;
-
-/// RFC 3339 has no later times.
-const YEAR_10000_S: u64 = 253_402_300_800;
 
 /// Returns the URL of a part of the output.
 type ContentAddress<'a> = &'a dyn Fn(&[u8]) -> Option<String>;
@@ -64,7 +62,7 @@ impl NotebookCell<'_> {
                 }
                 p .note.origin {
                     (runtime.unwrap_or("An unknown runtime could compute anything"))
-                    @if started_s < YEAR_10000_S {
+                    @if started_s < YEAR_10000_MS / 1_000 {
                         @let started = SystemTime::UNIX_EPOCH + Duration::from_secs(started_s);
                         " · " (humantime::format_rfc3339_seconds(started))
                     }

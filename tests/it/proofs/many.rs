@@ -103,7 +103,7 @@ fn the_summary_names_all_that_differs_from_the_order() {
     require(2, "proofs without their output: `out/c.proof`\n");
 
     (10..22).for_each(|name| drop(here.file(format!("in/{name}"), "new")));
-    ends(&here, "verify out in", 0, "`in/19`, and 2 more\n");
+    ends(&here, "verify out in", 0, "`in/19` and 2 more\n");
     let lines = here.run("verify out in --json").json();
     assert!(lines.len() == 3 && lines.iter().all(|line| line["verdict"] == "agree"));
     let summary = &lines[2]["summary"];

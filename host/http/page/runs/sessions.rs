@@ -30,6 +30,7 @@ use crate::interface::problem::HttpProblem;
 use crate::interface::response::{ContentLocation, ImmutableContent};
 use crate::proof::SliceProof;
 use compute_agents::{ListedSession, StepLinks, StepOutput};
+use compute_base::text::shell_word;
 use compute_view::notebook::{Notebook, NotebookCell, NotebookSource};
 use compute_view::{printable, text, tree_files};
 
@@ -235,9 +236,7 @@ impl ShownSession<'_> {
 
     fn commands(&self) -> Markup {
         let ListedSession { id, directory, tenant, .. } = self.session;
-        let quoted =
-            |path: &FilePath| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
-        let path = directory.as_deref().map_or_else(|| id.clone(), quoted);
+        let path = directory.as_deref().map_or_else(|| id.clone(), shell_word);
         let commands = format!("node verify {path}\nnode proof page {path}");
         html! {
             p {
