@@ -1,13 +1,13 @@
 //! The address that `courier invite` gives to a peer.
 
-use std::ffi::CStr;
 use std::net::{IpAddr, SocketAddr};
-use std::{fs, io, ptr};
+use std::{fs, io};
 
 use anyhow::Context as _;
 use axum::http::Method;
 use axum::routing::post;
 use axum::{Json, Router};
+use if_addrs::{Interface, get_if_addrs};
 
 use super::token::own_url;
 use crate::interface::client::BlockingClient;
@@ -49,66 +49,28 @@ pub fn for_invitation(data_dir: &DataDir) -> anyhow::Result<String> {
         let note = format!(
             "the invitation names {}, this machine's address on {}; for another address or a \
             forwarded port, invite again with {option}",
-            own.ip, own.interface
+            own.ip(),
+            own.name
         );
         print_error("note", &note);
-        address.set_ip(own.ip);
+        address.set_ip(own.ip());
     }
     Ok(format!("courier://{address}"))
 }
 
-struct InterfaceAddress {
-    interface: String,
-    ip: IpAddr,
-    has_link: bool,
-}
-
 /// Returns the address at which other machines most likely reach a listener on `wildcard`.
-fn best_address(wildcard: IpAddr) -> io::Result<Option<InterfaceAddress>> {
+fn best_address(wildcard: IpAddr) -> io::Result<Option<Interface>> {
     let read = |path| fs::read_to_string(path).unwrap_or_default();
     let has_ipv4 = wildcard.is_ipv4() || read("/proc/sys/net/ipv6/bindv6only").trim() != "1";
     let routes = read("/proc/net/route");
-    let usable = interface_addresses()?.into_iter().filter(|own| match own.ip {
+    // A bridge for containers has an address too, but no default route.
+    let has_default_route =
+        |own: &Interface| routes.contains(&format!("\n{}\t00000000\t", own.name));
+    let usable = get_if_addrs()?.into_iter().filter(|own| match own.ip() {
+        _ if own.name == "lo" || !own.is_oper_up() && !has_default_route(own) => false,
         IpAddr::V4(_) => has_ipv4,
         // A link-local address needs the name of an interface of the other machine.
         IpAddr::V6(ip) => wildcard.is_ipv6() && !ip.is_unicast_link_local(),
     });
-    Ok(usable.min_by_key(|own| {
-        // A bridge for containers has an address too, but no default route.
-        let has_default_route = routes.contains(&format!("\n{}\t00000000\t", own.interface));
-        (!has_default_route, !own.has_link, own.ip.is_ipv6())
-    }))
-}
-
-/// Returns the addresses of the interfaces that are up, except loopback (`getifaddrs(3)`).
-fn interface_addresses() -> io::Result<Vec<InterfaceAddress>> {
-    let mut addresses = Vec::new();
-    let mut list = ptr::null_mut();
-    // SAFETY: the entries, their names and their addresses are valid until `freeifaddrs`. An
-    // address is null, or has the type that its family names.
-    unsafe {
-        if libc::getifaddrs(&raw mut list) != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        for entry in std::iter::successors(list.as_ref(), |entry| entry.ifa_next.as_ref()) {
-            let ip = match entry.ifa_addr.as_ref().map(|address| i32::from(address.sa_family)) {
-                Some(libc::AF_INET) => {
-                    let address = entry.ifa_addr.cast::<libc::sockaddr_in>().read_unaligned();
-                    IpAddr::from(address.sin_addr.s_addr.to_ne_bytes())
-                }
-                Some(libc::AF_INET6) => {
-                    let address = entry.ifa_addr.cast::<libc::sockaddr_in6>().read_unaligned();
-                    IpAddr::from(address.sin6_addr.s6_addr)
-                }
-                _ => continue,
-            };
-            let is = |flag: i32| entry.ifa_flags & flag.cast_unsigned() != 0;
-            if is(libc::IFF_UP) && !is(libc::IFF_LOOPBACK) {
-                let interface = CStr::from_ptr(entry.ifa_name).to_string_lossy().into_owned();
-                addresses.push(InterfaceAddress { interface, ip, has_link: is(libc::IFF_RUNNING) });
-            }
-        }
-        libc::freeifaddrs(list);
-    }
-    Ok(addresses)
+    Ok(usable.min_by_key(|own| (!has_default_route(own), !own.is_oper_up(), own.ip().is_ipv6())))
 }
