@@ -25,6 +25,7 @@ use compute_agents::{Journal, OutsideChange, notebook_of};
 use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
 use compute_batch::Session;
+use compute_layout::PartRole;
 use compute_proof::{Claim, SliceProof};
 use compute_slices::verdict::Verdict;
 use compute_verifier::{
@@ -156,7 +157,12 @@ fn show(read: ReadResult, json: bool) -> anyhow::Result<ExitStatus> {
         (true, true) => format!("{}\n", json!({ "file": name, "proof": shown.parse::<Value>()? })),
     };
     print(shown.as_bytes())?;
-    Ok(report(name, signed.objection.as_ref()))
+    let status = report(name, signed.objection.as_ref());
+    let has_other_output = signed.checked.report.has(PartRole::Output, PartStatus::Refuted);
+    if has_other_output && !is_one_of_many && signed.checked.unpacked.is_none() {
+        print_error("note", &"to show a proof without its files, copy it to another directory");
+    }
+    Ok(status)
 }
 
 fn describe_all(SignedResult { content, checked, .. }: &SignedResult, json: bool) -> String {

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::{print_error, printable};
 use compute_base::text::short_list;
 use compute_rerun::{Profile, ProfileEntry};
-use compute_sandbox::{ComponentSummary, GateLimits, GateReport, LIMITS, Limit};
+use compute_sandbox::{ComponentSummary, GateLimits, GateReport, LIMITS, Limit, Refusal};
 
 /// Number of limits shown: those that the module comes nearest to.
 const NEAREST: usize = 4;
@@ -21,9 +21,11 @@ pub fn text(file: &Path, report: &GateReport, limits: &GateLimits) -> String {
         more => format!("refused, by {more} rules"),
     };
     let mut text = format!("{}: {refused}\n", printable(&file.to_string_lossy()));
-    for refusal in &report.refusals {
-        let (code, hint) = (refusal.code(), refusal.hint());
-        text.push_str(&format!("  [{code}] {refusal}\n    {hint}\n"));
+    for alike in by_remedy(report) {
+        for refusal in &alike {
+            text.push_str(&format!("  [{}] {refusal}\n", refusal.code()));
+        }
+        text.push_str(&format!("    {}\n", alike[0].hint()));
     }
     for import in &report.missing_imports {
         let warning = format!("the node does not provide `{import}`; a call of it traps");
@@ -113,14 +115,34 @@ pub fn add_summary(object: &mut Value, summary: &ComponentSummary) {
     }
 }
 
-/// Prints one message for each refusal of the module.
-pub fn print_refusals(file: &Path, report: &GateReport) {
+/// Groups the refusals that have one remedy, in the order of their first ones.
+fn by_remedy(report: &GateReport) -> Vec<Vec<&Refusal>> {
+    let mut groups: Vec<Vec<&Refusal>> = Vec::new();
     for refusal in &report.refusals {
-        let (code, hint) = (refusal.code(), refusal.hint());
-        print_error(
-            "error",
-            &format_args!("`{}` is refused [{code}]: {refusal}; {hint}", file.display()),
-        );
+        let is_alike =
+            |first: &Refusal| first.code() == refusal.code() && first.hint() == refusal.hint();
+        match groups.iter_mut().find(|group| is_alike(group[0])) {
+            Some(group) => group.push(refusal),
+            None => groups.push(vec![refusal]),
+        }
+    }
+    groups
+}
+
+/// Returns a code and a message for each remedy that the module needs.
+pub fn refusal_messages(report: &GateReport) -> impl Iterator<Item = (&'static str, String)> {
+    by_remedy(report).into_iter().map(|alike| {
+        let others = match alike.len() - 1 {
+            0 => String::new(),
+            count => format!(" ({count} more of this kind)"),
+        };
+        (alike[0].code(), format!("{}{others}; {}", alike[0], alike[0].hint()))
+    })
+}
+
+pub fn print_refusals(file: &Path, report: &GateReport) {
+    for (code, message) in refusal_messages(report) {
+        print_error("error", &format_args!("`{}` is refused [{code}]: {message}", file.display()));
     }
 }
 

@@ -1,6 +1,7 @@
 //! Refusals and limits.
 
 use wasm_encoder::reencode;
+use wasmparser::WasmFeatures;
 
 /// Most core instances and component instances, summed. Python has 14, and one more for each native
 /// extension module.
@@ -20,8 +21,10 @@ pub enum LinkError {
     #[error("is not valid, or uses a feature that components may not use: {}", quoted(.0))]
     Invalid(String),
     /// The name of an import or export of WASI 0.3.
-    #[error("needs WASI 0.3 ({}), which is not supported; build it for WASI 0.2", quoted(.0))]
+    #[error("needs WASI 0.3 ({}), which is not supported; {FOR_WASI_02}", quoted(.0))]
     Wasi03(String),
+    #[error("is async, and so needs WASI 0.3, which is not supported; {FOR_WASI_02}")]
+    Async,
     /// The name of an import that is neither a function, nor a type, nor an interface of these.
     #[error("imports {}, which the node does not provide; remove it from its world", quoted(.0))]
     UnknownImport(String),
@@ -48,6 +51,9 @@ pub enum LinkError {
     #[error("has more than {TABLE_BYTES_MAX} bytes of types and names; remove some from its world")]
     Table,
 }
+
+const FOR_WASI_02: &str = "build it for WASI 0.2: with `--sync` in componentize-qjs, or with \
+    `--backend-qjs-disable-async` in jco";
 
 /// The ways to link a component. Each gets the first one that is enough for it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -84,7 +90,10 @@ fn quoted(text: &str) -> String {
 
 impl From<wasmparser::Error> for LinkError {
     fn from(error: wasmparser::Error) -> Self {
-        Self::Invalid(error.to_string())
+        match error.missing_wasm_feature() {
+            Some(WasmFeatures::CM_ASYNC) => Self::Async,
+            _ => Self::Invalid(error.to_string()),
+        }
     }
 }
 

@@ -402,3 +402,15 @@ fn concurrent_commands_can_add_modules() {
     assert!(children.into_iter().all(|mut child| child.wait().unwrap().success()));
     assert_eq!(here.run("compute module list").output().lines().count(), 4);
 }
+
+#[test]
+fn a_module_for_javascript_gets_one_hint() {
+    let here = Workplace::new();
+    let import = |number| format!(r#"(import "./a_bg.js" "__wbg_{number}" (func))"#);
+    let imports: String = (0..42).map(import).collect();
+    here.file("a.wat", format!(r#"(module {imports} (memory (export "memory") 1))"#));
+    for line in ["module check a.wat", "module add a.wat", "run a.wat a.wat"] {
+        let ran = here.run(line);
+        assert_eq!((ran.stdout + &ran.stderr).matches("`wasm32-wasip1`").count(), 1, "{line}");
+    }
+}

@@ -14,7 +14,7 @@ use super::navigation::UiPage;
 use crate::base::blocking::blocking;
 use crate::base::text::printable;
 use crate::commands::guest::default_name;
-use crate::commands::report::facts;
+use crate::commands::report::{facts, refusal_messages};
 use crate::http::AppState;
 use crate::interface::access::Permission;
 use crate::interface::auth::Caller;
@@ -101,8 +101,8 @@ fn findings(report: &GateReport, limits: &GateLimits) -> Markup {
         } @else {
             p { span .badge.bad { "refused" } }
         }
-        @for refusal in &report.refusals {
-            p .bad { (printable(&format!("{refusal}; {}", refusal.hint()))) }
+        @for (_, message) in refusal_messages(report) {
+            p .bad { (printable(&message)) }
         }
         @for import in &report.missing_imports {
             p { "The node does not provide " code { (printable(import)) } "; a call of it traps." }

@@ -250,8 +250,8 @@ fn import_hint(module: &str, name: &str) -> &'static str {
     }
 }
 
-const WITHOUT_WASM_BINDGEN: &str = "the module is built for JavaScript: build without \
-    wasm-bindgen, and use the SDK in guest-workloads/";
+const WITHOUT_WASM_BINDGEN: &str = "the module is built for JavaScript: build a program with \
+    a `main` for `wasm32-wasip1`, without wasm-bindgen";
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -149,6 +149,7 @@ fn all_readers_take_packs_and_refuse_a_false_output() {
             ends(&here, &format!("proof {command} {path}"), 1, "a.output`");
         }
     }
+    ends(&here, "proof show out/a.proof", 1, "copy it to another directory");
     for path in ["forged", "forged.zip", "out/a.proof --output in/a"] {
         ends(&here, &format!("proof page {path}"), 2, "a.output`");
     }
