@@ -203,12 +203,9 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
     Ok(status)
 }
 
-/// The verdict begins the last paragraph, whose further lines are indented.
 fn colored_text(report: &ComparisonReport) -> String {
-    let text = report.text();
-    let word = report.verdict.word();
-    let start = text.rfind(&format!("\n{word}")).map_or(0, |end| end + 1);
-    colored(&text, &text[..start], word).unwrap_or(text)
+    let conclusion = report.conclusion();
+    report.body() + &colored(&conclusion, report.verdict.word()).unwrap_or(conclusion)
 }
 
 impl CompareArgs {
@@ -220,6 +217,7 @@ impl CompareArgs {
             answer_codes: self.answer_codes.clone(),
             tolerance: self.tolerance,
             ignores_rejected: self.ignore_rejected,
+            chosen_time_ms: self.job.world.time_unix_ms,
         }
     }
 

@@ -261,7 +261,7 @@ fn validate(
             print_one(json, &object, "")?;
         } else if !line.is_empty() {
             let line = printable(&line);
-            let shown = ["valid", "not valid"].iter().find_map(|word| colored(&line, "", word));
+            let shown = ["valid", "not valid"].iter().find_map(|word| colored(&line, word));
             print(format!("{}: {}\n", printable(file), shown.unwrap_or(line)).as_bytes())?;
         }
         Ok(end)

@@ -17,8 +17,8 @@ pub fn worst(one: ExitStatus, other: ExitStatus) -> ExitStatus {
     std::cmp::max_by_key(one, other, |end| (*end == ExitStatus::No, *end))
 }
 
-/// Colours the verdict, if it follows `before` at the start of `text`.
-pub fn colored(text: &str, before: &str, verdict: &str) -> Option<String> {
-    let rest = text.strip_prefix(before)?.strip_prefix(verdict)?;
-    Some(format!("{before}{}{rest}", color::verdict(verdict)))
+/// Colours the verdict, if `text` begins with it.
+pub fn colored(text: &str, verdict: &str) -> Option<String> {
+    let rest = text.strip_prefix(verdict)?;
+    Some(format!("{}{rest}", color::verdict(verdict)))
 }

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 
 use compute_proof::shown::YEAR_10000_MS;
-use compute_sandbox::WorldSettings;
 use serde::Serialize;
 
 use crate::comparison::{Comparison, Trial, TrialRecord};
@@ -132,8 +131,7 @@ impl Comparison<'_> {
     pub(crate) fn allows(&self, hidden: HiddenInputs) -> bool {
         let world = &self.guests[0].settings.world;
         world.seed.is_none_or(|seed| seed == hidden.seed)
-            && [hidden.time_unix_ms, WorldSettings::default().time_unix_ms]
-                .contains(&world.time_unix_ms)
+            && self.rules.chosen_time_ms.is_none_or(|time| time == hidden.time_unix_ms)
     }
 
     /// Returns a sample of the inputs on which a guest has read a hidden input. It includes the one

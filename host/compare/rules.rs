@@ -44,12 +44,20 @@ pub struct ComparisonRules {
     pub tolerance: Option<f64>,
     /// Whether nothing is compared for an input that the first side rejects.
     pub ignores_rejected: bool,
+    /// The only time at which the sides must agree, if the user has chosen one.
+    pub chosen_time_ms: Option<u64>,
 }
 
 impl Default for ComparisonRules {
     fn default() -> Self {
         let aspects = Aspect::ALL.into();
-        Self { aspects, answer_codes: Vec::new(), tolerance: None, ignores_rejected: false }
+        Self {
+            aspects,
+            answer_codes: Vec::new(),
+            tolerance: None,
+            ignores_rejected: false,
+            chosen_time_ms: None,
+        }
     }
 }
 

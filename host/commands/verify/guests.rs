@@ -79,7 +79,8 @@ pub fn compare(
     );
     let mut warnings = Vec::new();
     if found.agrees() {
-        let mut report = vary_world(verifier, &guests, engines[0], &inputs, name);
+        let time = args.proof.job_inputs().world.time_unix_ms;
+        let mut report = vary_world(verifier, &guests, engines[0], &inputs, name, time);
         match report.inputs.remove(0).verdict {
             Verdict::Disagree(why) => found.disagreements.push(why),
             Verdict::Unverifiable(why) if guests.len() > 1 => found.failures.push(why),
@@ -143,6 +144,7 @@ fn vary_world(
     engine: EngineKind,
     inputs: &JobInputs,
     name: &Path,
+    chosen_time_ms: Option<u64>,
 ) -> ComparisonReport {
     let compared = |guest: &NamedGuest| ComparedGuest {
         guest: guest.clone(),
@@ -163,7 +165,7 @@ fn vary_world(
             file,
             slice: inputs.slice.clone(),
         }],
-        rules: ComparisonRules::default(),
+        rules: ComparisonRules { chosen_time_ms, ..ComparisonRules::default() },
         threads: 1,
         bar: ProgressBar::hidden(),
     };

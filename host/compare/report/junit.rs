@@ -13,11 +13,13 @@ use super::text::explanation_text;
 pub const JUNIT_START: &str =
     "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites><testsuite name=\"compare\"";
 
-fn test_case(name: &str, verdict: &Verdict, details: &str) -> Markup {
+/// GitLab shows only the text of a failure, and drops tests with equal class and name.
+fn test_case(class: &str, name: &str, verdict: &Verdict, details: &str) -> Markup {
     let message = printable(verdict.why().unwrap_or_default());
+    let details = if details.is_empty() { &message } else { details };
     let kind = verdict.word();
     html! {
-        testcase classname="compare" name=(printable(name)) {
+        testcase classname=(printable(class)) name=(printable(name)) {
             @match verdict {
                 Verdict::Agree => {},
                 Verdict::Disagree(_) => failure type=(kind) message=(message) { (details) },
@@ -34,6 +36,7 @@ impl ComparisonReport {
         if !cases.iter().any(|(_, verdict)| discriminant(*verdict) == discriminant(&self.verdict)) {
             cases.push(("all inputs", &self.verdict));
         }
+        let class = format!("compare {}", self.guest_names());
         let tests = cases.len();
         let failures = cases.iter().filter(|(_, it)| matches!(it, Verdict::Disagree(_))).count();
         let errors = cases.iter().filter(|(_, it)| **it != Verdict::Agree).count() - failures;
@@ -43,9 +46,9 @@ impl ComparisonReport {
         for (index, (name, verdict)) in cases.into_iter().enumerate() {
             let explained = self.differences.iter().filter(|it| it.index == index);
             let details: String = explained.map(explanation_text).collect();
-            xml += &test_case(name, verdict, &details).into_string();
+            xml += &test_case(&class, name, verdict, &details).into_string();
         }
-        xml += &html! { system-out { (self.summary()) } }.into_string();
+        xml += &html! { system-out { (self.summary()) (self.conclusion()) } }.into_string();
         // XML forbids these two, like the control characters that are escaped already.
         xml.replace(['\u{fffe}', '\u{ffff}'], "\u{fffd}") + "</testsuite></testsuites>\n"
     }

@@ -94,7 +94,8 @@ pub fn explanation_text(explanation: &Explanation) -> String {
 }
 
 impl ComparisonReport {
-    pub fn text(&self) -> String {
+    /// Returns the text before the [conclusion](Self::conclusion).
+    pub fn body(&self) -> String {
         let mut sections: Vec<_> = self.differences.iter().map(explanation_text).collect();
         sections.extend([self.other_inputs(), self.summary()]);
         sections.retain(|section| !section.is_empty());
@@ -138,8 +139,7 @@ impl ComparisonReport {
     pub(super) fn summary(&self) -> String {
         let coverage = &self.coverage;
         let mut text = String::new();
-        let guests: Vec<_> = coverage.guests.iter().map(|it| &*it.guest).collect();
-        rows(&mut text, "guests", [guests.join(", ")]);
+        rows(&mut text, "guests", [self.guest_names()]);
         rows(&mut text, "inputs", [self.input_line()]);
         let numbers = coverage.tolerance.map(|it| format!("numbers within --tolerance {it:e}"));
         rows(&mut text, "compared", [Aspect::list(&coverage.compared)].into_iter().chain(numbers));
@@ -157,12 +157,22 @@ impl ComparisonReport {
         for warning in &self.warnings {
             paragraph(&mut text, "warning", warning);
         }
+        text
+    }
+
+    /// Returns the last paragraph, which begins with the verdict.
+    pub fn conclusion(&self) -> String {
+        let mut text = String::new();
         match self.verdict.why() {
             Some(why) => paragraph(&mut text, self.verdict.word(), why),
             None if self.remarks.is_empty() => text += "agree\n",
             None => paragraph(&mut text, "agree", &self.remarks.join("; ")),
         }
         text
+    }
+
+    pub(super) fn guest_names(&self) -> String {
+        Vec::from_iter(self.coverage.guests.iter().map(|it| &*it.guest)).join(", ")
     }
 
     fn input_line(&self) -> String {

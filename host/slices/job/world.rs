@@ -26,7 +26,8 @@ pub struct WorldChoice {
     /// milliseconds since 1970 [default: 2000-01-01]
     #[arg(help_heading = WORLD_HEADING, long = "time", value_name = "TIME")]
     #[arg(value_parser = time_ms)]
-    time_unix_ms: Option<u64>,
+    #[doc(hidden)]
+    pub time_unix_ms: Option<u64>,
     /// Seed of a WASI program's random bytes [default: other bytes for each job]
     #[arg(help_heading = WORLD_HEADING, long, value_name = "N", value_parser = count)]
     seed: Option<u64>,

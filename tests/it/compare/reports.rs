@@ -4,7 +4,7 @@ use std::process::Command;
 
 use serde_json::json;
 
-use super::{COPY, RANDOM, SAVE, SAY, guest, if_long, report, says, workplace};
+use super::{CLOCK, COPY, RANDOM, SAVE, SAY, guest, if_long, report, says, workplace};
 use crate::support::{Ran, plain_node, require};
 
 #[test]
@@ -55,7 +55,8 @@ fn junit_has_each_input_and_the_verdict() {
         assert_eq!(here.run(&format!("compare copy.wat new.wat {line} --junit ci/r.xml")).code, 1);
         let script = "import xml.etree.ElementTree as E; suite = E.parse('ci/r.xml').getroot()[0]; \
             case = suite.find('testcase[failure]'); \
-            print(suite.get('tests'), case.get('name'), '+<&]]>' in (case[0].text or ''))";
+            assert case.get('classname') == 'compare copy.wat, new.wat'; \
+            print(suite.get('tests'), case.get('name'), '+<&]]>' in case[0].text)";
         let mut python = Command::new("python3");
         python.args(["-c", script]).current_dir(here.path(""));
         Ran::of(python).output()
@@ -109,4 +110,16 @@ fn an_engine_beyond_the_budget_is_named() {
         0,
         &["engines 1 on winch, 1 on wasmi"],
     );
+}
+
+#[test]
+fn the_default_time_can_be_chosen() {
+    let here = workplace();
+    let is_late = "(i64.gt_u (i64.load (i32.const 1024)) (i64.const 1_000_000_000_000_000_000))";
+    guest(&here, "new", "late", &format!("{CLOCK} (if {is_late} (then {SAY})) {COPY}"));
+    for command in ["compare", "verify"] {
+        let line = format!("{command} copy.wat new.wat in/a.txt");
+        assert_eq!(here.run(&line).code, 1);
+        assert_eq!(here.run(&format!("{line} --time 2000-01-01T00:00:00Z")).code, 0);
+    }
 }
