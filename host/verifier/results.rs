@@ -33,8 +33,7 @@ impl OpenedResult {
     pub fn open(files: HeldFiles, mut parts: JobParts) -> anyhow::Result<Self> {
         let path = files.proof.clone();
         let unpacked = match PathKind::of(&path) {
-            PathKind::Pack => Some(unpack(&path, false, &mut parts)?),
-            PathKind::Page => Some(unpack(&path, true, &mut parts)?),
+            kind @ (PathKind::Pack | PathKind::Page) => Some(unpack(&path, kind, &mut parts)?),
             _ => None,
         };
         let files = unpacked.as_ref().map_or(files, |unpacked| unpacked.files.clone());

@@ -42,7 +42,7 @@ fn read_pack(
     session: &Session,
 ) -> anyhow::Result<FetchedProgram> {
     let mut parts = JobParts::new(session, guest::reader(session)?, GivenParts::default())?;
-    let _files = pack::unpack(path, kind == PathKind::Page, &mut parts)?;
+    let _files = pack::unpack(path, kind, &mut parts)?;
     let has = |program: &KnownProgram| parts.packed.keys().any(|it| program.has_digest(it));
     if !has(&known)
         && let Some(KnownProgram { name, .. }) = KnownProgram::all().find(has)

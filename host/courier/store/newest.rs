@@ -22,10 +22,13 @@ impl VersionRank {
     /// The version that was stored later wins, unless it says that it is the older one.
     fn supersedes(&self, other: &Self) -> bool {
         if self.is_ordered && other.is_ordered && self.order != other.order {
+            // Tuesday's version stays, although Monday's stick arrives after it.
             self.order > other.order
         } else if (self.stored_ms, self.id) >= (other.stored_ms, other.id) {
+            // This one arrived last. From a carrier that knows no versions, it always wins.
             !self.is_ordered || self.order >= other.order
         } else {
+            // This one arrived first. It stays only if the other says that it was sent before.
             other.is_ordered && other.order < self.order
         }
     }
