@@ -30,7 +30,7 @@ use crate::limits::Limits;
 pub use crate::proof::{
     ASSETS_MAX, NotASliceId, NotAnOwnerName, OWNERS_MAX, OwnerName, SliceId, WORKLOAD_NAMES,
 };
-use crate::proof::{Blob, Job, profile_of};
+use crate::proof::{Blob, Job};
 use crate::sandbox::mapped::is_mapped;
 pub use crate::sandbox::{Asset, HELD_BYTES_MAX};
 use crate::sandbox::{
@@ -179,13 +179,9 @@ impl RunSettings {
     pub fn job(&self, workload: &str, module: Digest, input: Blob) -> Job {
         Job {
             workload: workload.to_owned(),
-            module,
-            input,
             args: Digest::of(&self.args),
-            world: (&*self.world).into(),
-            limits: self.limits.into(),
             assets: self.assets.iter().map(Asset::digest).collect(),
-            profile: profile_of(self.world.version).digest(),
+            ..Job::new(module, input, &self.world, self.limits)
         }
     }
 
