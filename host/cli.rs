@@ -137,7 +137,7 @@ enum NodeCommand {
 enum ComputeCommand {
     #[command(flatten)]
     Slices(SliceCommand),
-    /// Carry bundles to peers, and earn credit for it
+    /// Send files to peers over unreliable links, with signed receipts
     Courier(Deferred<WithJson<CourierCommand>>),
     /// Record price offers, and show their quantiles
     Price(Deferred<WithJson<BoardCommand>>),

@@ -3,23 +3,23 @@
 use clap::Command;
 
 /// Commands that come first, each with its own line.
-const MAIN: [&str; 5] = ["convert", "infer", "run", "verify", "compare"];
+const MAIN: [&str; 5] = ["module", "run", "verify", "compare", "courier"];
 
 /// All other commands. A test checks that none is missing.
 const GROUPS: &str = "  \
+  convert, infer, model                 Convert media, and run models
+  runtime, mcp, session                 Run scripts, and the code of agents
   list, logs, cancel, retry, diff       Follow runs and tasks, and compare runs
-  module, model, runtime, mcp, session  Store programs, and serve them to agents
   proof, key, doctor, fsck, backup      Inspect proofs, keys, engines and stores
   serve, health, token, work, cluster   Serve the web UI and API; join a cluster
-  remote, account, price, courier       Buy and sell runs, and deliver files
+  remote, account, price                Buy and sell runs
   cache, help, completions, man         Free the cache; show all options";
 
 const EXAMPLES: &str = "\
 Examples:
-  node convert photo.jpg --to 'webp 800' --proof
-  node verify photo.webp.proof photo.jpg
-  node infer HuggingFaceTB/SmolLM2-135M-Instruct prompt.txt
-  node run guest.wasm data.txt --out -
+  node run guest.wasm data.txt --out results
+  node verify results/data.txt.proof data.txt --module guest.wasm
+  node compare guest.wasm port.wasm data.txt
 
 Exit codes: 0 done, 1 a guest or a check failed, 2 an error, 130 interrupted.";
 

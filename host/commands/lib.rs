@@ -88,7 +88,7 @@ pub enum SliceCommand {
     /// Store models, so that requests can name them
     #[command(after_help = MODEL_EXAMPLES)]
     Model(Deferred<WithJson<ModelCommand>>),
-    /// Check, store and remove modules
+    /// Check, upload and remove modules that you need not trust
     #[command(after_help = MODULE_EXAMPLES)]
     Module(Deferred<Placed<WithJson<ModuleCommand>, OnRemote>>),
     /// Store interpreters with their files, for `run --python` and `mcp`

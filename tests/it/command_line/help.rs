@@ -18,7 +18,7 @@ fn the_first_page_has_all_commands_on_one_screen() {
     let help = here.run("--help").output();
     assert!(help.lines().count() <= 24 && help.lines().all(|line| line.len() <= 80), "{help}");
     let listed = listed(&help);
-    assert_eq!(listed[..4], ["convert", "infer", "run", "verify"]);
+    assert_eq!(listed[..5], ["module", "run", "verify", "compare", "courier"]);
 
     here.run("man pages").output();
     let page = std::fs::read_to_string(here.path("pages/node.1")).unwrap();
@@ -27,22 +27,16 @@ fn the_first_page_has_all_commands_on_one_screen() {
 }
 
 #[test]
-fn the_examples_of_the_first_page_convert_and_verify() {
+fn the_examples_of_the_first_page_succeed() {
     let here = Workplace::new();
-    here.file("photo.jpg", std::fs::read(root().join("examples/images/lake.jpg")).unwrap());
+    here.file("data.txt", "some words");
+    for (name, language) in [("guest.wasm", "rust"), ("port.wasm", "c")] {
+        let built = root().join(format!("guest-workloads/dist/transcode-{language}.wasm"));
+        here.file(name, std::fs::read(built).unwrap());
+    }
     let help = here.run("--help").output();
-    let mut examples = help.lines().filter_map(|line| line.strip_prefix("  node "));
-    let mut run_next = || {
-        // Every other part is in quotes, and is one argument.
-        let parts = examples.next().unwrap().split('\'').enumerate();
-        here.node(parts.flat_map(|(index, part)| match index % 2 {
-            0 => part.split_whitespace().collect(),
-            _ => vec![part],
-        }))
-    };
-    assert_eq!(run_next().code, 0);
-    let verified = run_next();
-    assert!(verified.stdout.starts_with("agree"), "{verified:?}");
+    let examples = help.lines().filter_map(|line| line.strip_prefix("  node "));
+    assert_eq!(Vec::from_iter(examples.map(|line| here.run(line).code)), [0; 3]);
 }
 
 #[test]
