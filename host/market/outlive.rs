@@ -34,9 +34,11 @@ impl<T> Drop for OutlivingWork<T> {
         let Some((work, keyed)) = self.work.take().zip(self.order.keyed.as_ref()) else { return };
         if let Some(stand_in) = &self.stand_in {
             if keyed.ends_with_client_from.get().is_some_and(|from| *from <= Instant::now()) {
+                tracing::info!("a client has left, which ends its order");
                 return;
             }
             stand_in.await_repeat();
+            tracing::info!("a client has left, and an equal request continues its order");
         }
         // A request that has not begun its run has nothing that a repeat could use.
         if !keyed.turn.initialized() {

@@ -1,6 +1,7 @@
 """Compares the packages of python-data with the native ones: seeded operations, and docstring examples."""
 
 import json
+import math
 import re
 import subprocess
 import sys
@@ -31,21 +32,24 @@ PACKAGES = {
 DOCUMENTED = [f"{package}.{name}".rstrip(".") for package, names in PACKAGES.items() for name in names.split()]
 
 # Indices have another type, and objects other addresses.
-INSIGNIFICANT = re.compile(r"(,\s*dtype=)?u?int(32|64)|0x\w+|\s")
+INSIGNIFICANT = re.compile(r"(,\s*dtype=)?u?int(32|64)|0x\w+")
 
 # These examples print addresses, uninitialized memory, or unseeded random numbers.
 UNREPEATABLE = re.compile(r"\b(ids?(?=\()|ctypes|empty|empty_like|tomaxint|SeedSequence|PCG64)\b")
 
-# These amplify rounding errors: their native results change with `OPENBLAS_CORETYPE`.
+# These amplify rounding errors: their native results change with `OPENBLAS_CORETYPE`. Each has its
+# relative tolerance.
 ILL_CONDITIONED = {
-    ("scipy.interpolate.AAA", "r.clean_up()"),
-    ("sklearn.decomposition.DictionaryLearning", "np.mean(X_transformed == 0)"),
-    ("sklearn.linear_model.LogisticRegressionCV", "clf.score(X, y)"),
+    ("scipy.interpolate.AAA", "r.clean_up()"): 0.3,
+    ("sklearn.decomposition.DictionaryLearning", "np.mean(X_transformed == 0)"): 0.1,
+    ("sklearn.linear_model.LogisticRegressionCV", "clf.score(X, y)"): 0.02,
 }
 
 # Each BLAS sums in its own order, which changes the last digits.
-FLOAT = re.compile(r"\d+\.\d+")
 ROUNDING = 1e-12
+
+# A number, or any other character except a space.
+TOKEN = re.compile(r"\d+(?:\.\d+)?|\S")
 
 
 def compare(node: Node, every: int) -> None:
@@ -74,14 +78,17 @@ def run_docstrings(node: Node, runtime: str, arguments: list[object]) -> dict:
 
 
 def printed(result: dict) -> list[str]:
-    return [INSIGNIFICANT.sub("", text) for text in result["printed"]]
+    return [" ".join(TOKEN.findall(INSIGNIFICANT.sub("", text))) for text in result["printed"]]
 
 
 def matches_native(name: str, source: str, ours: str, native: str) -> bool:
-    if (name, source.splitlines()[-1].strip()) in ILL_CONDITIONED:
-        return re.sub(r"\d", "", ours) == re.sub(r"\d", "", native)
-    numbers = (np.array(FLOAT.findall(text), float) for text in (ours, native))
-    return FLOAT.split(ours) == FLOAT.split(native) and np.allclose(*numbers, rtol=ROUNDING, atol=0)
+    tolerance = ILL_CONDITIONED.get((name, source.splitlines()[-1].strip()))
+
+    def matches(token: str, right: str) -> bool:
+        is_inexact = (token[0] + right[0]).isdecimal() and (tolerance is not None or "." in token and "." in right)
+        return math.isclose(float(token), float(right), rel_tol=tolerance or ROUNDING) if is_inexact else token == right
+
+    return len(ours.split()) == len(native.split()) and all(map(matches, ours.split(), native.split()))
 
 
 def compare_docstrings(node: Node) -> None:

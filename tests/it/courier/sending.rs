@@ -23,15 +23,38 @@ pub fn mode_and_time(path: &Path) -> (u32, i64) {
     (metadata.mode() & 0o777, metadata.mtime())
 }
 
-/// Returns a function that writes to a file through a memory map, which changes no metadata.
+/// The high bits of both counters of [`mapped_writer`].
+const COUNTER_MARK: u64 = 0xc0_ffee_face << 24;
+
+/// Returns a function that counts at the start and then at the end of a file. The memory map
+/// changes no metadata.
 pub fn mapped_writer(path: &Path) -> impl Fn(u64) + Copy + use<> {
     let file = File::options().read(true).write(true).open(path).unwrap();
+    let bytes = file.metadata().unwrap().len() as usize;
     let access = ProtFlags::READ | ProtFlags::WRITE;
     // SAFETY: the map is aligned, is never removed, and has no other reference.
-    let word: &'static AtomicU64 = unsafe {
-        &*mmap(std::ptr::null_mut(), 8, access, MapFlags::SHARED, file, 0).unwrap().cast()
+    let words: &'static [AtomicU64] = unsafe {
+        let start = mmap(std::ptr::null_mut(), bytes, access, MapFlags::SHARED, file, 0).unwrap();
+        std::slice::from_raw_parts(start.cast(), bytes / 8)
     };
-    move |number| word.store(number, Ordering::Relaxed)
+    let counters = [&words[0], &words[words.len() - 1]];
+    counters.iter().for_each(|counter| counter.store(COUNTER_MARK, Ordering::SeqCst));
+    move |_| counters.iter().for_each(|counter| _ = counter.fetch_add(1, Ordering::SeqCst))
+}
+
+/// Returns the number of stored copies of such a file. Each must be a state that the file has had.
+fn untorn_copies(path: &Path) -> usize {
+    if path.is_dir() {
+        return path.read_dir().unwrap().map(|entry| untorn_copies(&entry.unwrap().path())).sum();
+    }
+    let bytes = fs::read(path).unwrap();
+    let words = bytes.as_chunks().0.iter().map(|word| u64::from_ne_bytes(*word));
+    let [start, end] = Vec::from_iter(words.filter(|word| word ^ COUNTER_MARK < 1 << 24))[..]
+    else {
+        return 0;
+    };
+    assert!(start == end || start == end + 1, "{} is torn", path.display());
+    1
 }
 
 /// Sends during changes until that is refused. Returns how often it was accepted before, because
@@ -197,6 +220,8 @@ fn a_file_that_changes_gets_no_receipt() {
     accepted += accepted_until_refused(writer, || send("in/db"));
     wait_until("the upload to be discarded", || side.staged().is_empty());
     assert_eq!(side.ids("").len(), accepted);
+    assert_eq!([send("in/db").code, send("in").code], [0, 0]);
+    assert!(untorn_copies(&side.store().join("bundles")) >= 2);
 }
 
 #[test]

@@ -241,17 +241,19 @@ fn leaving_a_stream_ends_the_order_except_for_an_agent() {
         ("messages", ("user-agent", "claude-cli/2"), chat("C")),
         ("responses", ("originator", "codex"), codex),
     ];
-    let is_same_order = at_once(requests.len(), |index| {
+    let send = |index: usize| {
         let (route, header, mut body) = requests[index].clone();
         (body["model"], body["stream"]) = ("alphabet".into(), true.into());
         (body["temperature"], body["top_k"]) = (1.into(), 1.into());
-        let send = || begin(&seller, &format!("POST /v1/{route}"), header, &body.to_string());
-        // The seed, and so the slice id, follows from the order.
-        let first = leave_later(r#":"z""#, Duration::from_secs(2), send());
-        // Clients pause before a retry. The node may close the socket before it drops the response.
-        std::thread::sleep(Duration::from_millis(500));
-        first == leave_after("", send())
-    });
+        begin(&seller, &format!("POST /v1/{route}"), header, &body.to_string())
+    };
+    let stay = Duration::from_secs(2);
+    let first = at_once(requests.len(), |index| leave_later(r#":"z""#, stay, send(index)));
+    let breaks = || seller.node.log().iter().filter(|it| it.contains("a client has left")).count();
+    wait_until("the node to see each break", || breaks() == requests.len());
+    // The seed, and so the slice id, follows from the order.
+    let is_same_order =
+        at_once(requests.len(), |index| first[index] == leave_after("", send(index)));
     assert_eq!(is_same_order, [false, false, true, true]);
 }
 
