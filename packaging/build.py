@@ -52,7 +52,7 @@ DEBIAN_ZSH = f"zsh/vendor-completions/_{NAME}"
 WHEEL_PINS = ["host/python_data/version.rs", "host/agents/known.rs"]
 
 # PyPI's default limit for a file.
-WHEEL_BYTES_MAX = 100 * 10**6
+WHEEL_BYTES_MAX = 100 * 2**20
 
 CONTROL = """\
 Package: {name}

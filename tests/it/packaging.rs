@@ -2,8 +2,10 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
+use rustix::fs::Mode;
 use serde_json::Value;
 
 use crate::data_directory::as_user;
@@ -123,6 +125,48 @@ fn the_pod_of_a_member_starts_and_answers_its_probes() {
     assert_eq!(scaler["scaleTargetRef"]["name"], objects[0]["metadata"]["name"]);
     let metric = &scaler["metrics"][0]["external"]["metric"]["name"];
     assert!(compute_host::metrics::TABLE.iter().any(|family| metric == family.name), "{metric}");
+}
+
+/// Starts the command of the documented drop-in with its umask, but without systemd.
+#[test]
+fn the_group_of_the_service_reads_its_inbox() {
+    if !require("root") {
+        return;
+    }
+    let manual = packaged("README.md").replace("\\\n", "");
+    let setting = |key| manual.lines().rev().find_map(|line| line.strip_prefix(key)).unwrap();
+    let (here, laptop, service) = (Workplace::new(), Workplace::new(), 54_321);
+    for (name, mode) in [("node-data", 0o700), ("inbox", 0o770)] {
+        fs::create_dir_all(here.path(name)).unwrap();
+        chown(here.path(name), Some(service), Some(service)).unwrap();
+        fs::set_permissions(here.path(name), Permissions::from_mode(mode)).unwrap();
+    }
+    let line = setting("ExecStart=compute-node --data-dir /var/lib/compute-node")
+        .replace(setting("ReadWritePaths="), "inbox")
+        .replace("0.0.0.0:7701", "127.0.0.1:0 --listen 127.0.0.1:0");
+    let mut serve = as_user(&here, service, service, line.split_whitespace());
+    let umask = Mode::from(u32::from_str_radix(setting("UMask="), 8).unwrap());
+    let set_umask = move || {
+        rustix::process::umask(umask);
+        Ok(())
+    };
+    // SAFETY: the closure makes only a system call.
+    unsafe { serve.pre_exec(set_umask) };
+    let _node = TestNode::spawn(&here, serve);
+
+    let invitation = Ran::of(as_user(&here, service, service, ["courier", "invite", "a"])).stdout;
+    laptop.run(&format!("courier peer add office {} --default", invitation.trim()));
+    for (folder, option) in [("whole", ""), ("changes", "--incremental")] {
+        laptop.file(format!("{folder}/day/notes"), "text");
+        assert_eq!(laptop.run(&format!("courier send {folder} {option}")).code, 0);
+        assert_eq!(laptop.run("courier flush").code, 0);
+        let read = |group| {
+            let mut cat = Command::new("cat");
+            cat.arg(here.path(format!("inbox/a/{folder}/day/notes"))).uid(service + 1).gid(group);
+            Ran::of(cat).stdout
+        };
+        assert_eq!([read(service), read(service + 1)], ["text", ""]);
+    }
 }
 
 /// The unit allows each namespace that the workers enter.

@@ -2,6 +2,7 @@
 
 import base64
 import json
+import os
 import subprocess
 import tempfile
 import time
@@ -24,7 +25,9 @@ class Firefox(Browser):
         # Offline, it reaches this machine alone, and asks its maker for nothing.
         command = [program, "--headless", "--offline", "--no-remote", "--profile", self.profile.name]
         command += ["--remote-debugging-port", "0"]
-        self.process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        # As root, Firefox refuses a home directory of another user, which container jobs have.
+        env = {**os.environ, "HOME": self.profile.name}
+        self.process = subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         began = time.monotonic()
         while (server := self.server()) is None:
             assert time.monotonic() - began < PATIENCE_S, "Firefox does not start"
