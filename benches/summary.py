@@ -8,6 +8,9 @@ HEADER = "| task | result | ratio | peer |\n|---|---|---|---|"
 # Each task, with its subject and a pattern for its cases. The worst ratios belong here too.
 TASKS = [
     ("`compare` two guests on 200 inputs", "compare", "two builds .*, 200 inputs .*"),
+    ("search eight pairs for a difference; 60 s if in vain", "search", ".*, CPU time to the finding"),
+    ("send a growing folder for 14 days: bytes", "delivery", ".*: on the wire"),
+    ("its CPU time", "delivery", ".*: CPU time"),
     ("resize an 11-megapixel photo", "images", "one photo"),
     ("convert 3 s of 360p video to WebM", "video", ".* to webm, CPU time"),
     ("its size at equal quality (PSNR)", "video", ".* to webm, size .*"),
