@@ -178,23 +178,17 @@ impl Coordinator {
         }
     }
 
-    /// Gives no more work to the members of an owner, until the owner is readmitted, and withdraws
-    /// their unchecked results. Blocks the thread.
-    pub(crate) fn expel(
-        &self,
-        owner: &OwnerName,
-        reason: &str,
-        evidence: Option<&SliceProof>,
-    ) -> Result<(), StorageError> {
+    /// Gives no more work to the members of an owner, until the owner is readmitted.
+    pub(crate) fn expel(&self, owner: &OwnerName, reason: &str, evidence: Option<&SliceProof>) {
         tracing::error!(%owner, "expelled an owner from the cluster: {reason}");
         if let Err(error) = self.expelled.add(owner, reason, evidence) {
             tracing::error!(%owner, "the owner is expelled until the next start only: {error}");
         }
         self.fleet.lock().expel(owner.clone(), reason.to_owned());
-        self.withdraw_results()
     }
 
-    fn withdraw_results(&self) -> Result<(), StorageError> {
+    /// Withdraws the unchecked results of all expelled owners. Blocks the thread.
+    pub(crate) fn withdraw_results(&self) -> Result<(), StorageError> {
         let expelled = Vec::from_iter(self.fleet.lock().expelled().keys().cloned());
         let withdrawn = self.results.withdraw(&expelled);
         match &withdrawn {
@@ -214,6 +208,7 @@ impl Coordinator {
 
     /// Gives work to the members of an expelled owner again.
     pub(crate) fn readmit(&self, owner: &OwnerName) -> io::Result<()> {
+        self.withdraw_results().map_err(io::Error::other)?;
         self.expelled.remove(owner)?;
         self.fleet.lock().readmit(owner);
         Ok(())

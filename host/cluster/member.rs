@@ -380,7 +380,9 @@ impl Member {
         let progress = RunProgress::default();
         let reply = tokio::select! {
             reply = self.runner.output_of(request, None, &progress) => reply,
-            Some(()) = exceeded(&progress, slice.gas_allowed) => return Ended::Not(SliceEnd::Unpaid),
+            Some(()) = exceeded(&progress, slice.gas_allowed) => {
+                return Ended::Not(SliceEnd::Unpaid);
+            }
         };
         drop(file);
         match reply {

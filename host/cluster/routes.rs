@@ -105,7 +105,10 @@ async fn expel(
     Json(ExpelOwner { owner, reason }): Json<ExpelOwner>,
 ) -> Result<Json<()>, HttpProblem> {
     let cluster = service.cluster()?;
-    block_in_place(|| cluster.expel(&owner, &reason, None))?;
+    block_in_place(|| {
+        cluster.expel(&owner, &reason, None);
+        cluster.withdraw_results()
+    })?;
     Ok(Json(()))
 }
 

@@ -182,6 +182,8 @@ pub enum MemberFailure {
     Job,
     #[error("the output or the log is not the one that the proof names")]
     Output,
+    #[error("it has stopped at an allowance, but the run has none")]
+    Allowance,
 }
 
 impl SentRun {
@@ -220,6 +222,9 @@ impl SentRun {
                 let took = options.timeout.unwrap_or_default();
                 return Ok((MemberEnd::Deadline, took.as_micros() as u64));
             }
+            ReceivedEnd::Unpaid if self.contents.gas_allowed.is_none() => {
+                return Err(MemberFailure::Allowance);
+            }
             ReceivedEnd::Unpaid => return Ok((MemberEnd::Declined, AHEAD_US)),
             ReceivedEnd::Failed { code, message } => {
                 let [code, message] =
@@ -248,10 +253,6 @@ impl SentRun {
             return Err(MemberFailure::Output);
         }
         let took = proof.observed().duration_us;
-        // A stopped run has no proof to dispute, so only this node's own count may charge for it.
-        if self.contents.gas_allowed.is_some_and(|allowed| proof.claim().gas() > allowed) {
-            return Ok((MemberEnd::Declined, took));
-        }
         let owner = member.owner.clone();
         let pay = vec![wages.pay(owner.clone(), proof.claim().gas(), price)];
         let mut result = RunResult::of(proof, Some(output), log);

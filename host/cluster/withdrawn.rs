@@ -15,7 +15,8 @@ use crate::runner::WithdrawnResult;
 
 pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<ExitStatus> {
     let mut results = WithdrawnResult::all_in(state).context("cannot list withdrawn results")?;
-    results.retain(|it| of.is_none_or(|of| it.owner == Some(of.to_string())));
+    results
+        .retain(|it| of.zip(it.owner.as_ref()).is_none_or(|(of, owner)| of.to_string() == *owner));
     if results.is_empty() {
         return Ok(ExitStatus::Done);
     }

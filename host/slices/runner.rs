@@ -349,16 +349,22 @@ impl WorkloadRunner {
         let answer = self.run_watched(request.clone(), progress).await?;
         let is_enough =
             answer.result.output.is_some() || known == Some(answer.result.proof.output().blake3);
-        if is_enough { Ok(answer) } else { self.run_again(request, progress).await }
+        if is_enough { Ok(answer) } else { self.run_again(request, &answer.result, progress).await }
     }
 
-    /// Runs a request again whose result came without its output. The request has paid already.
+    /// Runs a request again whose paid result came without its output.
     pub(crate) async fn run_again(
         &self,
         request: RunRequest,
+        paid: &RunResult,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
-        self.run_observed(request.without_reuse(), progress, None).await
+        let answer = self.run_observed(request.clone().without_reuse(), progress, None).await?;
+        if answer.result.job == paid.job && answer.result.claim() != paid.claim() {
+            // The paid result was false, and a dispute refunds it. The true one needs its charge.
+            self.run_watched(request, progress).await?;
+        }
+        Ok(answer)
     }
 
     /// Runs `request`. A waiting slice is only a handle. If the future is dropped, the run is

@@ -127,13 +127,13 @@ impl FakeMember {
             let (mut results, mut proofs) = (Vec::new(), Vec::new());
             for (number, slice) in batch.head["slices"].as_array().unwrap().iter().enumerate() {
                 let mut run = execution(Outcome::Done, Digest::of(b""));
-                run.usage.gas = gas;
+                (run.usage.gas, run.output) = (gas, b"?".to_vec());
                 let id = slice["id"].as_str().unwrap().parse().unwrap();
                 let lie = fixtures::proof(id, batch.job_of(slice), &run);
                 let proof = signed(&lie, &self.key).to_bytes();
-                let end = json!({ "ran": { "proof": proof.len(), "output": 0, "log": 0 } });
+                let end = json!({ "ran": { "proof": proof.len(), "output": 1, "log": 0 } });
                 results.push(json!({ "slice": number, "end": end }));
-                proofs.extend(proof);
+                proofs.extend([proof, run.output].concat());
             }
             let results = json!({ "batch": batch.head["batch"], "results": results });
             self.report(&batch, message(&json!({ "results": results }), &proofs)).await;

@@ -6,7 +6,7 @@ use crate::fake::FakeMember;
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
 use crate::support::fixtures::{COPY, ENDLESS};
 use crate::support::seller::{Seller, add_to_config, money};
-use crate::support::{Ran, Workplace, blake3, root, wait_until};
+use crate::support::{Ran, TestNode, Workplace, blake3, root, wait_until};
 
 /// Returns the lines of a page of the manual from `first` to before `end`.
 fn of_manual(page: &str, first: &str, end: &str) -> String {
@@ -116,6 +116,34 @@ async fn a_member_cannot_spend_more_than_its_allowance() {
         assert_eq!(run("workload=transcode&owners=mallory").json()["proof"], blake3("a"));
         assert_eq!(seller.kinds(), ["deposit", "stopped", "charge"]);
         assert!(!seller.balances().contains_key("owner:mallory"));
+        assert_eq!(run("workload=transcode&id=new&owners=mallory&audit_one_in=1").status(), 200);
+        assert!(seller.node.here.path("node-data/state/expelled/mallory").exists());
+    });
+    lies.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_result_that_replaces_a_false_one_is_in_the_bill() {
+    let Some(server) = NatsServer::start() else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        let mut seller = Seller::started_by(|here| {
+            here.file("copy.wat", COPY);
+            succeeds(here, "module add copy.wat --name copy");
+            add_to_config(here, "[cluster]\naudit_one_in = 0");
+            serve(here, &server.url())
+        });
+        wait_for_members(&seller.node, 1);
+        seller.deposit("10", "first");
+        let accept = [("accept", "application/octet-stream")];
+        assert_eq!(seller.send("POST /v1/slices?module=copy", &accept, "a").text(), "?");
+        // After a restart, the node runs the job again for its output. It now has no referee.
+        let here = seller.node.here.clone();
+        assert_eq!(seller.node.stop(), 0);
+        seller.node = TestNode::start_in(&here);
+        assert_eq!(seller.send("POST /v1/slices?module=copy", &accept, "a").text(), "a");
+        assert_eq!(seller.kinds().iter().filter(|kind| *kind == "charge").count(), 2);
+        assert_eq!(here.run("cluster withdrawn --json").json().len(), 1);
     });
     lies.abort();
 }

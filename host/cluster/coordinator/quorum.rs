@@ -19,6 +19,7 @@ use crate::runner::{
 };
 use crate::sent_run::{MemberEnd, RunContents, SHORT_BYTES, SentRun};
 use compute_rerun::Finding;
+use compute_slices::verdict::Verdict;
 
 /// Rounds in which members that were wrong or failed are replaced by others.
 const ROUNDS_MAX: usize = 4;
@@ -204,23 +205,25 @@ impl ClusterRunner for Coordinator {
 
     fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
         let reason = format!("its member signed a false result of `{}`: {why}", proof.slice_id());
-        // The log has the error.
-        let _ = self.expel(owner, &reason, Some(proof));
+        // Many disputes may follow an expulsion, and each withdrawal reads all proofs.
+        let is_first = !self.has_expelled(owner);
+        self.expel(owner, &reason, Some(proof));
+        if is_first {
+            // The log has the error.
+            let _ = self.withdraw_results();
+        }
     }
 
     fn has_expelled(&self, owner: &OwnerName) -> bool {
         self.fleet.lock().expelled().contains_key(owner)
     }
 
-    fn refute(&self, run: ClusterRun, proof: SliceProof) -> BoxFuture<'_, Option<String>> {
+    fn verdict(&self, run: ClusterRun, proof: SliceProof) -> BoxFuture<'_, Verdict> {
         Box::pin(async {
-            match self.referee.judge(Arc::new(run.into()), vec![proof]).await.pop()? {
-                Finding::True => None,
-                Finding::False(why) => Some(why),
-                Finding::Unknown(why) => {
-                    tracing::error!("two runs disagree, and nobody is to blame: {why}");
-                    None
-                }
+            match self.referee.judge(Arc::new(run.into()), vec![proof]).await.remove(0) {
+                Finding::True => Verdict::Agree,
+                Finding::False(why) => Verdict::Disagree(why),
+                Finding::Unknown(why) => Verdict::Unverifiable(why),
             }
         })
     }

@@ -5,6 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use compute_layout::Verdict;
 use compute_market::Bill;
 use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
@@ -85,10 +86,10 @@ pub trait ClusterRunner: Send + Sync {
         false
     }
 
-    /// Returns the reason if independent engines show that the proof of a run is false.
+    /// Returns the verdict of independent engines on the proof of a run.
     #[doc(hidden)]
-    fn refute(&self, _run: ClusterRun, _proof: SliceProof) -> BoxFuture<'_, Option<String>> {
-        Box::pin(async { None })
+    fn verdict(&self, _run: ClusterRun, _proof: SliceProof) -> BoxFuture<'_, Verdict> {
+        Box::pin(async { Verdict::Unverifiable("the cluster has no referee".to_owned()) })
     }
 }
 
@@ -197,23 +198,32 @@ impl ClusterStep {
             ClusterAnswer::TooFewOwners => return failed(RunError::TooFewOwners),
             ClusterAnswer::Declined => return None,
         };
-        progress.gas_counter().store(result.proof.claim().gas(), Ordering::Relaxed);
-        let (reply, step) = oneshot::channel();
-        let owners = Vec::from_iter(result.pay.iter().map(|pay| pay.owner.clone()));
         let (tenant, id) = leader.key().clone();
+        let gas = result.proof.claim().gas();
+        // A stopped run has no proof to dispute, so only this node's own count may charge for it.
+        if let Some(bill) = bill.filter(|_| is_single) {
+            bill.identify(id.as_str());
+            if gas > bill.gas_allowed() || bill.extend(gas).is_err() {
+                return None;
+            }
+        }
+        let owners = Vec::from_iter(result.pay.iter().map(|pay| pay.owner.clone()));
+        let is_suspect = || !owners.is_empty() && owners.iter().all(|it| cluster.has_expelled(it));
+        if is_suspect() {
+            return None;
+        }
+        let (reply, step) = oneshot::channel();
         let reply = PendingReply { core: core.clone(), leader, reply, pins, file_name };
         reply.persist_and_send(result.into(), known, bill);
         let Ok(step) = step.await else { return failed(RunError::Lost) };
+        if let RunStep::Done(_) = step {
+            progress.gas_counter().store(gas, Ordering::Relaxed);
+        }
         // An expulsion has missed a result that was not stored yet.
-        if !owners.is_empty() && owners.iter().all(|owner| cluster.has_expelled(owner)) {
-            let withdraw = move || {
-                let result = core.member_result(&tenant, &id)?;
-                let suspect = result.filter(|it| it.is_suspect(|owner| owners.contains(owner)));
-                core.withdraw(&tenant, Vec::from_iter(suspect))
-            };
-            if let Ok(Err(error)) = blocking(withdraw).await {
-                return failed(error.into());
-            }
+        if is_suspect()
+            && let Ok(Err(error)) = blocking(move || core.withdraw_if_suspect(&tenant, &id)).await
+        {
+            return failed(error.into());
         }
         Some(step)
     }

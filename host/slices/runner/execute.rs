@@ -83,7 +83,7 @@ impl RunnerCore {
         let is_refuted = |claim| self.billing.get().is_some_and(|it| it.market.is_refuted(claim));
         if let Some(RunAnswer { result, .. }) = &known
             && (is_refuted(result.claim())
-                || result.member_proof.is_some() && self.is_withdrawn(tenant, id)?)
+                || result.member_proof.is_some() && self.withdraw_if_suspect(tenant, id)?)
         {
             return Ok(None);
         }

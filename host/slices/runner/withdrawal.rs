@@ -80,8 +80,17 @@ impl StoredResults {
 }
 
 impl RunnerCore {
-    pub fn is_withdrawn(&self, tenant: &Tenant, id: &SliceId) -> Result<bool, StorageError> {
+    /// Returns whether a result is withdrawn: earlier, or now because its owners are expelled.
+    pub fn withdraw_if_suspect(&self, tenant: &Tenant, id: &SliceId) -> Result<bool, StorageError> {
         let Some(store) = &self.store else { return Ok(false) };
+        let note = store.note(tenant, id)?;
+        let is_expelled = |it: &OwnerName| self.cluster.get().is_some_and(|of| of.has_expelled(it));
+        if note.author.as_ref().is_some_and(is_expelled)
+            && let Some(result) = self.member_result(tenant, id)?
+            && result.is_suspect(is_expelled)
+        {
+            return self.withdraw(tenant, vec![result]).map(|()| true);
+        }
         Ok(store.note(tenant, id)?.mark == Some(RunMark::Withdrawn))
     }
 

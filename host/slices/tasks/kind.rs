@@ -99,7 +99,7 @@ impl TaskKind for SliceKind {
         let RunAnswer { mut result, .. } = answer.map_err(of_run)?;
         // Only the proof of a known job is stored, although its output would fit the quota.
         if result.output.is_none() && result.proof.output().bytes <= self.outputs_bytes_max {
-            result = self.run_for_output(task, request).await?.unwrap_or(result);
+            result = self.run_for_output(task, request, &result).await?.unwrap_or(result);
         }
         let slice_id = result.proof.slice_id().clone();
         let output = result.proof.output();
@@ -162,8 +162,9 @@ impl SliceKind {
         &self,
         task: &ActiveTask<RunProgress>,
         request: RunRequest,
+        known: &RunResult,
     ) -> Result<Option<Arc<RunResult>>, AttemptError> {
-        let error = match self.runner.run_again(request, &task.progress).await {
+        let error = match self.runner.run_again(request, known, &task.progress).await {
             Ok(answer) => return Ok(Some(answer.result)),
             Err(error) => error,
         };
