@@ -38,7 +38,7 @@ pub use self::routes::AgentService;
 pub use self::runtimes::{Runtimes, StoredRuntime};
 pub use self::sensitive::{LISTED_MAX, SensitiveFiles, describe_files, files_of_steps};
 pub use self::session::{PythonSession, StepLimits, warm_up};
-pub use self::shown::shown_page;
+pub use self::shown::{shown_files, shown_page};
 pub use self::write_back::{RestoreReport, RestoredFile, restore_files};
 pub use compute_python_data as python_data;
 pub use compute_view::session::{

@@ -1,6 +1,7 @@
-//! A session as a page that has only what it shows: no input, no variable, and no whole file.
+//! A session as a page that has only what it shows: no input and no variable.
 
 use std::borrow::Cow;
+use std::collections::BTreeSet;
 
 use data_encoding::BASE64;
 
@@ -15,6 +16,17 @@ pub fn shown_page(journal: &Journal, title: &str) -> anyhow::Result<String> {
     let mut notebook = Notebook::default();
     notebook.read(&ShownJournal(journal), &(1..=journal.steps()?))?;
     Ok(static_page(title, &notebook.html))
+}
+
+/// Returns the files of which that page may show the start, or the whole image.
+pub fn shown_files(journal: &Journal) -> anyhow::Result<BTreeSet<String>> {
+    let mut paths = BTreeSet::new();
+    for number in 1..=journal.steps()? {
+        let step = journal.step(number)?;
+        paths.extend(step.output().into_iter().flat_map(|it| it.files).map(|(path, _)| path));
+    }
+    paths.retain(|path| !path.ends_with('/'));
+    Ok(paths)
 }
 
 impl NotebookSource for ShownJournal<'_> {

@@ -58,7 +58,7 @@ impl Workspace {
         self.choose_modes(&mut plan, &step.head.files, &contents);
         let mut notes = unkept::notes_on_unkept(step.output);
         notes.extend(self.spare_directories(&mut plan, step.listing));
-        let prepared = match self.check_unkept(&plan, step.head, step.output) {
+        let prepared = match unkept::check_unkept(&plan, step.head, step.output) {
             Ok(()) => self.prepare(&mut plan, step.listing, &contents),
             Err(refusal) => Err(refusal.with(self.check(&plan, step.listing).err())),
         };

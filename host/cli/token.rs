@@ -211,7 +211,7 @@ fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
     match (removed, recorded) {
         (Ok(()), Ok(())) => {}
         (Err(error), _) if in_config.is_empty() && in_node.is_none() => {
-            bail!("{error:#}; nothing was revoked")
+            bail!(NothingRevoked(error))
         }
         (Err(error), Err(cause)) => {
             bail!("{error:#}; {cause:#}; the token works again after the next reload or start")
@@ -231,6 +231,10 @@ fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
     }
     Ok(())
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("{0:#}; nothing was revoked")]
+struct NothingRevoked(anyhow::Error);
 
 fn remove(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
     let unknown = || format!("there is no token `{name}`; `node token list` shows the tokens");

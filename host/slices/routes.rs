@@ -88,11 +88,12 @@ impl SliceService {
     /// Returns the routes for the commands of the node's owner.
     pub fn owner_routes(self) -> Router {
         let modules = stored::commands::owner_routes(self.runner.modules().clone());
+        let marks = MarkRun::owner_route(self.runner.clone());
         Router::new()
             .at(BatchRequest::PATH, post(batch::execute))
             .at(ReportBacklog::PATH, post(batch::note_backlog))
-            .at(MarkRun::PATH, post(runs::mark))
             .with_state(self)
             .merge(modules)
+            .merge(marks)
     }
 }

@@ -20,9 +20,9 @@ mod v8;
 mod rerun;
 mod check;
 mod directory;
+mod sniff;
 /// A proof with all its files, as a ZIP file or a page.
 pub mod pack;
-mod sniff;
 mod repacked;
 mod discovery;
 mod own_inputs;

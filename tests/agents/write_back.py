@@ -94,7 +94,8 @@ async def marks_and_pages(node: Node) -> None:
     for command in "page", "pack":
         written = node.run("proof", command, "marked")
         assert "(staff/pay.csv)" in written.stdout and "`staff/pay.csv`" in written.stderr, written
-    node.output("proof", "page", "marked", "--shown-only")
+    assert "start of  z\n" in node.output("proof", "page", "marked", "--shown-only")
+    assert node.run("proof", "page", "marked.html").returncode == 2
     shown = (node.work / "marked.html").read_text()
     assert str(6**9) in shown and "cannot be rerun" in shown
     assert not any(it in shown for it in ("grade-7", str(7**9), "base64", "<script"))

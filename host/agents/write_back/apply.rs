@@ -165,6 +165,21 @@ impl Workspace {
         Ok(target)
     }
 
+    /// Returns the place of a file to which a kill has let only a part be appended.
+    fn torn_place(
+        &self,
+        path: &str,
+        change: &PathChange,
+        staged: &Path,
+        open: &OpenInodes,
+    ) -> Option<PathBuf> {
+        self.check_unused(path, open).ok()?;
+        let bytes = self.metadata(path)?.len();
+        let former_bytes = self.journal.copy_path(&change.before?).metadata().ok()?.len();
+        let start = digest_of(&mut File::open(staged).ok()?.take(bytes)).ok()?;
+        self.resolve(path).ok().filter(|_| bytes > former_bytes && self.digest(path) == Some(start))
+    }
+
     fn remove(&self, path: &str, change: &PathChange, open: &OpenInodes) -> anyhow::Result<bool> {
         if self.metadata(path).is_none_or(|it| it.is_dir() != path.ends_with('/')) {
             return Ok(false);
@@ -216,6 +231,7 @@ impl Workspace {
             let is_appended = is_followed && append(&staged, &target, change)?;
             if is_appended { Ok(()) } else { Ok(fs::rename(&staged, target)?) }
         };
+        let place = place.or_else(|why| self.torn_place(path, change, &staged, open).ok_or(why));
         let Err(why) = place.and_then(install) else { return Ok(true) };
         if self.digest(path) == change.after {
             return Ok(fs::remove_file(staged).map(|()| false)?);

@@ -16,7 +16,7 @@ use compute_view::session::StepFile;
 const PREFIX_BYTES: usize = 64;
 
 /// Returns the starts that the source of an edited content can have had, the longest first.
-pub fn prefixes_of(content: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn prefixes_of(content: &[u8]) -> impl Iterator<Item = &[u8]> {
     (1..=content.len().min(PREFIX_BYTES)).rev().map(|end| &content[..end])
 }
 
@@ -99,7 +99,7 @@ impl Workspace {
     }
 
     /// Returns nothing if the content cannot be read.
-    pub(super) fn prefix_of(&self, digest: Option<Digest>, new: &NewContents<'_>) -> Vec<u8> {
+    fn prefix_of(&self, digest: Option<Digest>, new: &NewContents<'_>) -> Vec<u8> {
         let mut prefix = Vec::new();
         if let Some(Ok(content)) = digest.map(|it| new.open(&it, &self.journal)) {
             let _ = content.take(PREFIX_BYTES as u64).read_to_end(&mut prefix);

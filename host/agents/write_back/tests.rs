@@ -228,14 +228,16 @@ fn nothing_is_written_outside_or_over_an_unseen_file() {
     let mut step = SimulatedStep::run(&work, |_| Ok(())).unwrap();
     assert_eq!(work.join(Journal::DIRECTORY).metadata().unwrap().mode() & 0o077, 0);
     step.listing.surplus.insert(step.head.files.remove(0).path);
-    let before = image_of(top.path());
+    let without_journal =
+        || Vec::from_iter(image_of(top.path()).into_iter().filter(|it| !it.0.contains(".session")));
+    let before = without_journal();
     let absolute = top.path().join("a").display().to_string();
     for path in ["../a", &absolute, "up/a", "up/new/", "up", ".env", "", "c", "e/", "e/below"] {
         let output = StepOutput { files: vec![(path.into(), b"x")], ..StepOutput::default() };
         let said = step.write(&output).map(|notes| notes.concat());
         assert!(said.ok().is_none_or(|notes| notes.starts_with("not kept")), "{path}");
     }
-    assert_eq!(image_of(top.path()), before);
+    assert_eq!(without_journal(), before);
 }
 
 #[test]
@@ -259,14 +261,17 @@ fn shell(top: &Path, script: &str) -> io::Result<()> {
 fn an_unkept_file_refuses_only_a_loss() {
     for (script, is_loss) in [
         ("echo 1 >$to/x", false),
-        ("echo 1 >$to/x; rm a", false),
+        ("echo 1 >$to/.DS_Store; rm a", false),
+        ("cp a $to; echo 1 >>a", false),
+        ("cp b $to; rm a", false),
         ("cp a $to", false),
         ("cp a $to; mv a new", false),
         ("mv a $to/x", true),
         ("mv d $to", true),
         ("cp a $to/x; echo 1 >a", true),
         ("mv a $to/x; echo 1 >>$to/x", true),
-        ("echo 1 >$to/a.gz; rm a", true),
+        ("echo 1 >$to/all.zip; rm a", true),
+        ("echo 1 >$to/a.gz; : >a", true),
     ] {
         for is_stray in [false, true] {
             let top = generate(0);
@@ -298,6 +303,28 @@ fn a_hidden_file_or_a_reader_refuses_nothing() {
     let mut followed = String::new();
     follower.read_to_string(&mut followed).unwrap();
     assert_eq!(followed, "a1\n");
+}
+
+#[test]
+fn a_torn_append_is_completed() {
+    let mut torn = 0;
+    for point in 0.. {
+        let top = generate(0);
+        let path = top.path().join("a");
+        let _follower = File::open(&path).unwrap();
+        let step = SimulatedStep::run(top.path(), |it| shell(it, "echo 12 >>a")).unwrap();
+        if killed_at(point, || step.write(&step.output())).is_some() {
+            break;
+        }
+        let is_staged = image_of(top.path()).keys().any(|name| name.starts_with(".node-"));
+        if is_staged && fs::read(&path).unwrap() == b"a12\n" {
+            fs::write(&path, "a1").unwrap();
+            step.recover();
+            assert_eq!(fs::read(&path).unwrap(), b"a12\n");
+            torn += 1;
+        }
+    }
+    assert_eq!(torn, 1);
 }
 
 /// Gives one user access, and the group none.

@@ -1,20 +1,20 @@
 //! The files of a step that are not written back: hidden ones, and those outside the directory.
 //! They refuse the step only if one may be the last place of a file of the user.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use super::check::database_of;
-use super::modes::prefixes_of;
-use super::plan::{NewContents, WritePlan, name_of};
+use super::plan::WritePlan;
 use super::refusal::{WriteRefusal, first_of};
-use crate::workspace::Workspace;
 use compute_base::digest::Digest;
+use compute_layout::paths::is_system_entry;
 use compute_view::session::{StepHead, StepOutput, is_visible_path};
 
 const MOVED: &str = "has moved to a hidden name or out of the working directory, where it would \
     be lost; use a name without a leading dot within that directory";
-const PERHAPS_MOVED: &str = "may have moved out of the working directory, where it would be lost; \
-    move it within that directory, or remove it in a call that leaves no file elsewhere";
+const PERHAPS_MOVED: &str = "may have moved to a hidden name or out of the working directory, \
+    where it would be lost; move it within that directory, or remove it in a call that leaves no \
+    such file";
 const LINKED: &str = "a link has replaced it, and a link cannot be kept; make a copy";
 
 /// The output has no link, and no file outside `/out`. The driver names those only in notes at the
@@ -36,65 +36,45 @@ pub fn notes_on_unkept(output: &StepOutput<'_>) -> Vec<String> {
         .collect()
 }
 
-/// The signs by which a file is recognised among the unkept ones, also if it was edited or
-/// compressed.
-#[derive(Default)]
-struct UnkeptFiles<'a> {
-    digests: HashSet<Digest>,
-    prefixes: HashSet<&'a [u8]>,
-    /// Each without its leading dots, and also without each of its extensions.
-    names: HashSet<&'a str>,
-}
+pub fn check_unkept(
+    plan: &WritePlan,
+    head: &StepHead,
+    output: &StepOutput<'_>,
+) -> Result<(), WriteRefusal> {
+    let mut files = head.digests();
+    output.apply_to(&mut files);
+    let empty = Digest::of(b"");
+    let kept: HashSet<_> = files.into_values().chain([empty]).collect();
+    let notes = if output.stdout.ends_with(b"]\n") { output.stdout } else { &[] };
+    let notes = String::from_utf8_lossy(notes);
+    let links = notes.split(LINK_NOTE[0]).skip(1).filter_map(|it| it.split_once(LINK_NOTE[1]));
+    let links: HashSet<_> = links.map(|(path, _)| path).collect();
 
-impl<'a> UnkeptFiles<'a> {
-    fn of(output: &'a StepOutput) -> Self {
-        let mut unkept = Self::default();
-        for (path, content) in hidden_files(output).chain(&output.strays) {
-            let name = name_of(path).trim_start_matches('.');
-            unkept.names.extend(name.match_indices('.').map(|(at, _)| &name[..at]).chain([name]));
-            unkept.prefixes.extend(prefixes_of(content));
-            unkept.digests.insert(Digest::of(content));
-        }
-        unkept
+    // Any new content may be an archive or a conversion of a removed file.
+    let mut drops_content = notes.contains(OUTSIDE_NOTE);
+    let mut unkept = HashMap::new();
+    for (path, content) in hidden_files(output).chain(&output.strays) {
+        let digest = Digest::of(content);
+        drops_content |= !kept.contains(&digest) && !is_system_entry(path);
+        unkept.insert(digest, *content);
     }
-}
+    let figures: HashSet<_> = output.figures.iter().map(|it| Digest::of(it)).collect();
+    let written: HashMap<_, _> = output.files.iter().map(|(path, bytes)| (path, *bytes)).collect();
 
-impl Workspace {
-    pub(super) fn check_unkept(
-        &self,
-        plan: &WritePlan,
-        head: &StepHead,
-        output: &StepOutput<'_>,
-    ) -> Result<(), WriteRefusal> {
-        let mut files = head.digests();
-        output.apply_to(&mut files);
-        let kept: HashSet<_> = files.into_values().chain([Digest::of(b"")]).collect();
-        let unkept = UnkeptFiles::of(output);
-        let notes = if output.stdout.ends_with(b"]\n") { output.stdout } else { &[] };
-        let notes = String::from_utf8_lossy(notes);
-        let has_files_outside = notes.contains(OUTSIDE_NOTE);
-        let links = notes.split(LINK_NOTE[0]).skip(1).filter_map(|it| it.split_once(LINK_NOTE[1]));
-        let links: HashSet<_> = links.map(|(path, _)| path).collect();
-
-        let mut refusal = WriteRefusal::default();
-        for (path, change) in plan.changed_files() {
-            let Some(former) = change.before.filter(|it| !kept.contains(it)) else { continue };
-            let is_recognised = || {
-                let prefix = self.prefix_of(change.before, &NewContents::default());
-                unkept.names.contains(name_of(path)) || unkept.prefixes.contains(&*prefix)
-            };
-            // SQLite removes its own files when it writes the database.
-            let is_merged =
-                plan.changes.get(database_of(path)).is_some_and(|it| it.after.is_some());
-            match () {
-                () if unkept.digests.contains(&former) => refusal.add(path, MOVED),
-                () if change.after.is_some() || is_merged => {}
-                () if is_recognised() => refusal.add(path, MOVED),
-                () if has_files_outside => refusal.add(path, PERHAPS_MOVED),
-                () if links.contains(path.as_str()) => refusal.add(path, LINKED),
-                () => {}
-            }
+    let mut refusal = WriteRefusal::default();
+    for (path, change) in plan.changed_files() {
+        let Some(former) = change.before.filter(|it| !kept.contains(it)) else { continue };
+        // SQLite removes its own files when it writes the database.
+        let successor = change.after.or_else(|| plan.changes.get(database_of(path))?.after);
+        match unkept.get(&former) {
+            Some(copy) if written.get(path).is_some_and(|new| new.starts_with(copy)) => {}
+            Some(_) => refusal.add(path, MOVED),
+            None if successor.is_some_and(|it| it != empty) => {}
+            None if figures.contains(&former) => refusal.add(path, MOVED),
+            None if drops_content => refusal.add(path, PERHAPS_MOVED),
+            None if links.contains(path.as_str()) => refusal.add(path, LINKED),
+            None => {}
         }
-        refusal.into_result()
     }
+    refusal.into_result()
 }

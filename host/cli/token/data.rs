@@ -36,7 +36,7 @@ pub fn forget(args: &ForgetArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatu
     } else {
         // Without the name in the config, a running node may still accept the token.
         super::revoke(name, data_dir)
-            .or_else(|error| if is_known { Err(error) } else { Ok(()) })?;
+            .or_else(|error| error.downcast::<super::NothingRevoked>().map(drop))?;
         let data = open(data_dir)?.call(&ForgetToken { name })?;
         for disk in data_dir.disks() {
             sync_file_system(&disk).context("cannot sync the removals")?;

@@ -13,10 +13,11 @@ use super::disclosure::{Disclosure, EnvironmentArgs, files_of};
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
-use compute_agents::{Journal, shown_page};
+use compute_agents::{Journal, shown_files, shown_page};
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{NewFiles, Session, Spool, files};
+use compute_layout::pack::STATIC_TITLE;
 use compute_slices::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
 use compute_slices::verdict::Verdict;
 use compute_verifier::pack::{PackContents, PackOptions};
@@ -135,7 +136,8 @@ fn embeds_only(path: &Path, files: &[Digest]) -> bool {
         return path.metadata().is_ok_and(|metadata| metadata.len() == 0);
     }
     let Ok(html) = fs::read_to_string(path) else { return false };
-    embedded_files(&html).iter().all(|file| files.contains(file))
+    !html.contains(&format!("{STATIC_TITLE}</title>"))
+        && embedded_files(&html).iter().all(|file| files.contains(file))
 }
 
 /// Returns a digest of each element that embeds a file.
@@ -193,10 +195,12 @@ fn collect(
         let title = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if args.shown_only {
             let note = "the page has the code, its output and images, the names of the files, and \
-                the start of each written one; it cannot be rerun";
+                the start of each written or moved one; it cannot be rerun";
             print_error("note", &note);
             let html = shown_page(&journal, &title)?;
-            return Ok(CollectedPage { title, html, listing: String::new() });
+            let line = |path: &String| format!("  start of  {}\n", printable(path));
+            let listing = shown_files(&journal)?.iter().map(line).collect();
+            return Ok(CollectedPage { title, html, listing });
         }
         let contents = session_contents(held, &parts, session)?;
         let packed = embed_session(&contents, title)?;

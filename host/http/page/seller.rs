@@ -45,7 +45,11 @@ pub async fn invite(
         let url = RemoteRecord::new(&url, key)?.url;
         let name = name.trim();
         let link = Invitation { url, key, token: invite(name)? }.link(Invitee::Customer);
-        let warnings = stores.data_of(&name.parse()?)?.inheritance(name);
+        // The link is shown only once, so no error may replace it.
+        let warnings = match stores.data_of(&name.parse()?) {
+            Ok(data) => data.inheritance(name),
+            Err(error) => vec![format!("cannot tell what `{name}` inherits: {error}")],
+        };
         anyhow::Ok(json!({ "link": link, "warnings": warnings }))
     });
     invited.await?.map(Json).map_err(|error| HttpProblem::malformed(format!("{error:#}")))

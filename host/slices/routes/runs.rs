@@ -10,7 +10,7 @@ use compute_interface::query::Parameters;
 use crate::job::{LimitsChoice, Tenant, Workload};
 use crate::queue::TaskId;
 use crate::runs::{
-    CancelRun, ListRuns, MarkRun, RetryRun, RunPage, RunsError, ShowRun, ShownRun, check_limits,
+    CancelRun, ListRuns, RetryRun, RunPage, RunsError, ShowRun, ShownRun, check_limits,
 };
 use crate::service::SliceService;
 
@@ -133,13 +133,4 @@ pub async fn resubmit(
         Ok(task.queue.retry(&tenant, &task.id, limits)?)
     };
     pools.on_disk(&owner, compute_market::carry(submit)).await?
-}
-
-pub async fn mark(
-    State(service): State<SliceService>,
-    caller: Caller,
-    Json(mark): Json<MarkRun>,
-) -> Result<Json<()>, HttpProblem> {
-    let marked = service.read_for(&caller, move |it, tenant| mark.execute(&it.runner, tenant));
-    Ok(Json(marked.await??))
 }

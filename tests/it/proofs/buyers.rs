@@ -215,5 +215,8 @@ fn a_page_lists_what_a_pack_lists() {
         let page = node.get(&format!("/runs/{}/page{query}", id.as_str().unwrap()));
         assert_eq!(page.text().contains("=pepper"), is_included);
         assert_eq!(page.headers["pack-listing"].contains("SALT"), is_included);
+        // This node no longer has the output.
+        assert!(page.text().contains(".proof\""));
+        assert!(page.headers["pack-listing"].contains("proof"));
     }
 }

@@ -135,7 +135,7 @@ impl<'a> RunPack<'a> {
         let sent = self.find(proof.output().blake3)?.map(ContentLocation::Memory);
         let Some(output) = kept.or(sent) else {
             self.pack.missing.push(format!("the output ({} bytes)", proof.output().bytes));
-            return Ok(());
+            return self.add_result(signed, None).map(drop);
         };
         if !is_tree(proof) {
             return self.add_result(signed, Some(output)).map(drop);
