@@ -93,8 +93,8 @@ async def marks_and_pages(node: Node) -> None:
         assert b'bad">refused' in page.read()
     for command in "page", "pack":
         written = node.run("proof", command, "marked")
-        assert "(staff/pay.csv)" in written.stdout and "`staff/pay.csv`" in written.stderr, written
-    assert "start of  z\n" in node.output("proof", "page", "marked", "--shown-only")
+        assert "(staff/pay.csv)" in written.stdout + written.stderr and "`staff/pay.csv`" in written.stderr, written
+    assert "start of  z\n" in node.run("proof", "page", "marked", "--shown-only").stderr
     assert node.run("proof", "page", "marked.html").returncode == 2
     shown = (node.work / "marked.html").read_text()
     assert str(6**9) in shown and "cannot be rerun" in shown

@@ -148,9 +148,10 @@ impl Ran {
         command.output().expect("the program can be started").into()
     }
 
-    /// Returns standard error without the report of `verify`.
+    /// Returns standard error without the report of `verify`, and the files of a page.
     fn messages(&self) -> String {
-        let is_message = |line: &&str| !REPORT.iter().any(|start| line.starts_with(start));
+        let is_message =
+            |line: &&str| !REPORT.iter().chain(&["page: "]).any(|start| line.starts_with(start));
         self.stderr.split_inclusive('\n').filter(is_message).collect()
     }
 

@@ -148,13 +148,12 @@ fn embedded_files(html: &str) -> Vec<Digest> {
 }
 
 fn put(path: &Path, page: &str, listing: &str, new_files: &NewFiles) -> anyhow::Result<ExitStatus> {
+    listing.lines().for_each(|line| print_error("page", &line));
     if path == Path::new("-") {
         print(page.as_bytes())?;
-        listing.lines().for_each(|line| print_error("note", &line));
         return Ok(ExitStatus::Done);
     }
     new_files.write(path, page.as_bytes())?;
-    print(listing.as_bytes())?;
     print(printable(&format!("{}: open it in a browser", path.display())).as_bytes())?;
     print(b"\n")?;
     Ok(ExitStatus::Done)

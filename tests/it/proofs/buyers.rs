@@ -203,12 +203,13 @@ fn a_page_lists_what_a_pack_lists() {
     for (option, is_included) in [("--with-env", true), ("--without-env", false), ("", true)] {
         let page = here.run(format!("proof page a.txt.proof sent.html {option}").trim());
         assert_eq!(page.stderr.contains("variables `SALT`"), option.is_empty(), "{page:?}");
-        assert_eq!(page.stdout.contains("job/environment (SALT)"), is_included);
+        assert_eq!(page.stderr.contains("job/environment (SALT)"), is_included);
         let html = fs::read_to_string(here.path("sent.html")).unwrap();
         assert_eq!(html.contains("=pepper"), is_included);
         if !option.is_empty() {
             let pack = here.run(&format!("proof pack a.txt.proof a.txt {option}")).output();
-            assert!(pack.lines().rev().skip(1).eq(page.stdout.lines().rev().skip(1)), "{pack}");
+            let listed = page.stderr.lines().filter_map(|line| line.strip_prefix("page: "));
+            assert!(pack.lines().rev().skip(1).eq(listed.rev()), "{pack}");
         }
     }
     for (query, is_included) in [("", false), ("?with_env=true", true)] {

@@ -138,7 +138,7 @@ fn a_session_needs_a_runtime_that_the_user_has_chosen() {
     here.run(&format!("run work/.session/000001.json {job} --output-from tree --out .")).output();
     fs::rename(here.path("000001.json.proof"), here.path("work/.session/000001.proof")).unwrap();
     here.run(&format!("runtime add idle {job}")).output();
-    here.run("proof pack work --complete").output();
+    assert_eq!(here.run("proof pack work --complete").code, 0);
     assert!(here.run("verify work.proof.zip").output().starts_with("agree"));
     here.file("new.wat", fixtures::ECHO);
     let ran = here.run("verify idle new.wat work --step 1");
