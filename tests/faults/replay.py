@@ -4,7 +4,8 @@
     tests/faults/replay.py [NAME...]
 
 The first line of each patch names the tests that must fail: those of the patched package if `OPTIONS` has it, and
-else crash tests. For a patch of a verifier, it has options of the conformance suite. A patch is in the working
+else crash tests. A first word such as `it:` names another key of `OPTIONS`.
+For a patch of a verifier, the line has options of the conformance suite. A patch is in the working
 tree while its tests build or run; `.ci/run faults` works on a copy. Each NAME is a part of a patch's name and selects
 it; without a NAME, all patches are tried. A Rust test that hangs counts as failed, because some of these faults let a
 guest run for ever.
@@ -32,6 +33,11 @@ OPTIONS = {
     "crash": ["--test", "crash"],
     "split": ["--package", "compute-split", "--lib"],
     "sandbox": ["--package", "compute-sandbox", "--lib"],
+    "layout": ["--package", "compute-layout", "--lib"],
+    "view": ["--package", "compute-view", "--test", "files"],
+    "agents": ["--package", "compute-agents", "--lib"],
+    "cluster": ["--test", "cluster"],
+    "it": ["--test", "it"],
 }
 
 # Characters of a test's message that are shown.
@@ -42,10 +48,12 @@ SECONDS_MAX = 300
 
 
 def tests_that_catch(patch: pathlib.Path) -> list[str]:
-    return patch.read_text().splitlines()[0].removeprefix("Caught by: ").split()
+    return patch.read_text().splitlines()[0].rpartition(": ")[2].split()
 
 
 def suite_of(patch: pathlib.Path) -> str:
+    if named := re.match(r"Caught by: (\w+): ", patch.read_text()):
+        return named[1]
     if tests_that_catch(patch)[0].startswith("--"):
         return "conformance"
     return next((suite for suite in OPTIONS if f"+++ b/host/{suite}/" in patch.read_text()), "crash")
