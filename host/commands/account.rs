@@ -1,5 +1,6 @@
 //! `node account`: the commands of `compute_market`, and `dispute`.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -13,6 +14,7 @@ use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{Session, Spool};
 use compute_interface::client::BlockingClient;
 use compute_interface::remote::{RemoteName, Remotes};
+use compute_layout::{PartStatus, Verdict};
 use compute_market::command_line::{self as ledger, AccountCommand};
 use compute_market::{DisputeRuling, DisputeVerdict, Money, PurchaseLog, ShowAccount};
 use compute_proof::SliceProof;
@@ -51,6 +53,9 @@ pub struct DisputeArgs {
     /// The model that `node infer` ran for the proof
     #[arg(long, value_name = "MODEL")]
     model: Option<PathBuf>,
+    /// A module of a split job that this node does not have; may be repeated
+    #[arg(long = "module", value_name = "MODULE")]
+    modules: Vec<OsString>,
     #[command(flatten)]
     job: JobInputArgs,
 }
@@ -89,7 +94,8 @@ fn dispute(
             api.runtime.block_on(send_dispute(&api.client, proof, inputs, args.cost_max))?;
         print_ruling(&ruling, json)
     };
-    let job = JobArgs { inputs: args.job.clone(), ..JobArgs::default() };
+    let job =
+        JobArgs { modules: args.modules.clone(), inputs: args.job.clone(), ..JobArgs::default() };
     let given = ProofArgs { job, model: args.model.clone(), ..ProofArgs::default() };
     let (parts, verifier) = (&given.job_parts(session)?, &guest::verifier(session));
     let mut spool = Spool::default();
@@ -111,8 +117,15 @@ fn dispute(
         Ok(())
     };
     let depth = CheckDepth::Rerun(Rerunner { on_refuted: Some(&dispute), ..rerunner });
-    match check(&evidence, &Signers::new(session, None)?, depth).verdict().why() {
-        _ if is_won.into_inner() => return Ok(ExitStatus::Done),
+    let mut report = check(&evidence, &Signers::new(session, None)?, depth);
+    if is_won.into_inner() {
+        report.parts.retain(|part| part.status != PartStatus::Refuted);
+        if let Some(why) = report.objection().as_ref().and_then(Verdict::why) {
+            print_error("warning", &format_args!("not all jobs were checked and disputed: {why}"));
+        }
+        return Ok(ExitStatus::Done);
+    }
+    match report.verdict().why() {
         Some(why) => bail!("no job of the proof can be disputed: {why}"),
         None => print_error("note", &"no job of the proof is refuted"),
     }

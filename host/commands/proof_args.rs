@@ -16,8 +16,8 @@ use compute_verifier::{GivenParts, HeldFiles, JobParts};
 /// The guest to run on a slice, and its arguments.
 #[derive(Args, Clone, Default)]
 pub struct JobArgs {
-    /// A guest: the name or digest of a stored module, or a file (.wasm or .wat); several must all
-    /// be the same workload [default: the workload that the file's name begins with, or the guest
+    /// A guest: the name or digest of a stored module, or a file (.wasm or .wat); may be
+    /// repeated [default: the workload that the file's name begins with, or the guest
     /// of the proof]
     #[arg(long = "module", value_name = "NAME|DIGEST|FILE")]
     pub modules: Vec<OsString>,

@@ -45,13 +45,17 @@ async fn a_day_with_a_liar_ends_with_true_results_and_a_gain() {
 
         wait_for_members(&node, 1);
         buy("run copy.wat letters --out false");
+        buyer.file("book", "1\n".repeat(4_000) + &"2\n".repeat(4_000));
+        buy("run copy.wat book --split 10k --out parts");
         assert_eq!(buyer.run("verify copy.wat false letters").code, 1);
         let _honest = Member::at_price("anna", &server, "50");
         wait_for_members(&node, 2);
         let dispute = |name| buy(&format!("account dispute false/{name}.proof letters/{name}"));
         dispute("a");
         let withdrawn = succeeds(&seller, "cluster withdrawn mallory --json").json();
-        assert_eq!(Vec::from_iter(withdrawn.iter().map(|it| &it["token"])), ["shop"; 3]);
+        assert_eq!(Vec::from_iter(withdrawn.iter().map(|it| &it["token"])), ["shop"; 5]);
+        let parts = buy("account dispute parts/book.proof book --module copy.wat");
+        assert_eq!(parts.stdout.matches("are refunded").count(), 2, "{parts:?}");
         buy("run copy.wat letters --out bought/letters");
         buy("convert photos --to webp --proof --out bought/photos");
         for name in letters {

@@ -131,7 +131,7 @@ fn rerun<S: ProofSampling>(
     {
         let shortfall = format!(
             "the gas of {lacking} of {} charged jobs is not checked, because --proofs lacks their \
-            proofs; add their directories, and buy with --proof",
+            proofs; add their directories, and keep the proof of each purchase",
             audit.billed.len()
         );
         ensure!(!require_all || end == ExitStatus::No, shortfall);

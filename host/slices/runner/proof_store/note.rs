@@ -36,7 +36,10 @@ impl RunMark {
         match self {
             Self::Failed => "the code of the cell ended with an error",
             Self::Refused => "the changes of the cell were not applied",
-            Self::Withdrawn => "the member that ran it is no longer trusted; run it again",
+            Self::Withdrawn => {
+                "the member that ran it is no longer trusted; verify its proof, dispute a false \
+                one that you have paid for, and run it again"
+            }
         }
     }
 }
