@@ -123,7 +123,7 @@ pub fn files_of_steps(journal: &Journal) -> anyhow::Result<HashSet<(String, Dige
     for number in 1..=journal.steps()? {
         let step = journal.step(number)?;
         all.extend(step.head.digests());
-        let written = step.output().into_iter().flat_map(|output| output.files);
+        let written = step.output().into_iter().flat_map(|it| [it.files, it.strays].concat());
         all.extend(written.map(|(path, content)| (path, Digest::of(content))));
     }
     all.retain(|(path, _)| !path.ends_with('/'));

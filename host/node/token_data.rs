@@ -122,8 +122,8 @@ impl TokenDataService {
         while self.slices.works_for(tenant) {
             anyhow::ensure!(
                 began.elapsed() < REQUESTS_WAIT,
-                "a request of the token is still in progress, so nothing is removed yet; repeat \
-                the command when it has ended, or restart the node"
+                "the token is revoked, but one of its requests is still in progress, so nothing is \
+                removed yet; repeat the command when it has ended, or restart the node"
             );
             tokio::time::sleep(POLL_INTERVAL).await;
         }

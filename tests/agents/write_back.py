@@ -94,6 +94,7 @@ async def marks_and_pages(node: Node) -> None:
     for command in "page", "pack":
         written = node.run("proof", command, "marked")
         assert "(staff/pay.csv)" in written.stdout + written.stderr and "`staff/pay.csv`" in written.stderr, written
+        assert "`/out/y`" in written.stderr, written
     assert "start of  z\n" in node.run("proof", "page", "marked", "--shown-only").stderr
     assert node.run("proof", "page", "marked.html").returncode == 2
     shown = (node.work / "marked.html").read_text()

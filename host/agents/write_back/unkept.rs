@@ -12,9 +12,6 @@ use compute_view::session::{StepHead, StepOutput, is_visible_path};
 
 const MOVED: &str = "has moved to a hidden name or out of the working directory, where it would \
     be lost; use a name without a leading dot within that directory";
-const PERHAPS_MOVED: &str = "may have moved to a hidden name or out of the working directory, \
-    where it would be lost; move it within that directory, or remove it in a call that leaves no \
-    such file";
 const LINKED: &str = "a link has replaced it, and a link cannot be kept; make a copy";
 
 /// The output has no link, and no file outside `/out`. The driver names those only in notes at the
@@ -51,13 +48,21 @@ pub fn check_unkept(
     let links: HashSet<_> = links.map(|(path, _)| path).collect();
 
     // Any new content may be an archive or a conversion of a removed file.
-    let mut drops_content = notes.contains(OUTSIDE_NOTE);
+    let outside = notes.split(OUTSIDE_NOTE).skip(1).filter_map(|it| it.split('`').next());
+    let mut dropped = Vec::from_iter(outside.map(|path| format!("/{path}")));
     let mut unkept = HashMap::new();
     for (path, content) in hidden_files(output).chain(&output.strays) {
         let digest = Digest::of(content);
-        drops_content |= !kept.contains(&digest) && !is_system_entry(path);
+        if !kept.contains(&digest) && !is_system_entry(path) {
+            dropped.push(path.clone());
+        }
         unkept.insert(digest, *content);
     }
+    let perhaps_moved = format!(
+        "its content may be in {}, which cannot be kept; use a name without a leading dot in the \
+        working directory, or remove it in a later call",
+        first_of(&dropped)
+    );
     let figures: HashSet<_> = output.figures.iter().map(|it| Digest::of(it)).collect();
     let written: HashMap<_, _> = output.files.iter().map(|(path, bytes)| (path, *bytes)).collect();
 
@@ -71,7 +76,7 @@ pub fn check_unkept(
             Some(_) => refusal.add(path, MOVED),
             None if successor.is_some_and(|it| it != empty) => {}
             None if figures.contains(&former) => refusal.add(path, MOVED),
-            None if drops_content => refusal.add(path, PERHAPS_MOVED),
+            None if !dropped.is_empty() => refusal.add(path, &perhaps_moved),
             None if links.contains(path.as_str()) => refusal.add(path, LINKED),
             None => {}
         }

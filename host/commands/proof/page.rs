@@ -13,7 +13,7 @@ use super::disclosure::{Disclosure, EnvironmentArgs, files_of};
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
-use compute_agents::{Journal, shown_files, shown_page};
+use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, shown_files, shown_page};
 use compute_base::digest::Digest;
 use compute_batch::job_inputs::JobInputArgs;
 use compute_batch::{NewFiles, Session, Spool, files};
@@ -159,6 +159,29 @@ fn put(path: &Path, page: &str, listing: &str, new_files: &NewFiles) -> anyhow::
     Ok(ExitStatus::Done)
 }
 
+fn collect_shown(
+    journal: &Journal,
+    directory: &Path,
+    title: String,
+    disclosure: &Disclosure,
+) -> anyhow::Result<CollectedPage> {
+    let note = "the page has the code, its output and images, the names of the files, and \
+        the start of each written or moved one; it cannot be rerun";
+    print_error("note", &note);
+    let html = shown_page(journal, &title)?;
+    let line = |path: &String| format!("  start of  {}\n", printable(path));
+    let listing: String = shown_files(journal)?.iter().map(line).collect();
+    let sensitive = SensitiveFiles::of_session(directory)?;
+    if !listing.is_empty() && !disclosure.is_from_pack && !sensitive.is_empty() {
+        let warning = format!(
+            "the session has {}; check that no file of the page is a copy of a secret one",
+            sensitive.describe(LISTED_MAX)
+        );
+        print_error("warning", &warning);
+    }
+    Ok(CollectedPage { title, html, listing })
+}
+
 /// Collects what a buyer needs. Says what is missing, because the page then checks less.
 /// Adds the files that it finds to `read`.
 fn collect(
@@ -193,13 +216,7 @@ fn collect(
         let directory = held.proof.canonicalize()?;
         let title = directory.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if args.shown_only {
-            let note = "the page has the code, its output and images, the names of the files, and \
-                the start of each written or moved one; it cannot be rerun";
-            print_error("note", &note);
-            let html = shown_page(&journal, &title)?;
-            let line = |path: &String| format!("  start of  {}\n", printable(path));
-            let listing = shown_files(&journal)?.iter().map(line).collect();
-            return Ok(CollectedPage { title, html, listing });
+            return collect_shown(&journal, &directory, title, &disclosure);
         }
         let contents = session_contents(held, &parts, session)?;
         let packed = embed_session(&contents, title)?;

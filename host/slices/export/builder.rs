@@ -10,6 +10,7 @@ use crate::job::Workload;
 use crate::proof::Job;
 use compute_layout::paths::{folded_name, normal_name};
 use compute_layout::{JobFile, JobFileRole};
+use compute_sandbox::ROOT_TREE;
 
 /// The content of an entry, wherever it is until the pack is written.
 pub trait EntrySource {
@@ -48,6 +49,8 @@ pub struct PackBuilder<S> {
     with_environment: bool,
     /// The entries with a module, arguments or an environment.
     pub(super) roles: HashMap<String, JobFileRole<'static>>,
+    /// The entries with the archive of a `--root`.
+    pub(super) trees: HashSet<String>,
     /// The files of jobs that have been looked for.
     seen: HashSet<Digest>,
     /// The folded names in `job/`.
@@ -64,6 +67,7 @@ impl<S: EntrySource> PackBuilder<S> {
             missing: Vec::new(),
             labels: HashMap::new(),
             with_environment,
+            trees: HashSet::new(),
             roles: HashMap::new(),
             seen: HashSet::from([Digest::of(b"")]),
             taken: HashSet::new(),
@@ -104,6 +108,9 @@ impl<S: EntrySource> PackBuilder<S> {
                 let roles = [JobFileRole::Module, JobFileRole::Arguments, JobFileRole::Environment];
                 let role = roles.into_iter().find(|role| *role == file.role);
                 self.roles.extend(role.map(|role| (entry.clone(), role)));
+                if let JobFileRole::Asset { name: ROOT_TREE, .. } = file.role {
+                    self.trees.insert(entry.clone());
+                }
                 self.entries.insert(entry, content);
             }
             JobFileSupply::Omitted { kind, source } => {

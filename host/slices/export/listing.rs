@@ -4,9 +4,10 @@ use std::collections::BTreeSet;
 use std::io;
 
 use super::{EntrySource, OmittedKind, OmittedPart, PackBuilder};
-use crate::base::text::printable;
+use crate::base::text::{printable, short_list};
 use compute_interface::figures::bytes;
 use compute_layout::JobFileRole;
+use compute_sandbox::{ArchiveContent, ArchiveEntry, ArchiveError, read_archive};
 
 impl<S: EntrySource> PackBuilder<S> {
     /// Returns a line for each file, and for each part that is left out.
@@ -15,6 +16,7 @@ impl<S: EntrySource> PackBuilder<S> {
         for (name, source) in self.entries.iter().filter(|(_, it)| !it.is_directory()) {
             let label = match self.roles.get(name) {
                 Some(JobFileRole::Environment) => Some(variables_in(source)?.join(", ")),
+                _ if self.trees.contains(name) => files_in(&source.read()?),
                 _ => self.labels.get(name).cloned(),
             };
             let label = label.map(|label| format!(" ({label})")).unwrap_or_default();
@@ -42,6 +44,22 @@ fn variables_in(environment: &impl EntrySource) -> io::Result<Vec<String>> {
     let text = environment.read()?;
     let name = |variable: &str| variable.split('=').next().map(str::to_owned);
     Ok(String::from_utf8_lossy(&text).split('\0').filter_map(name).collect())
+}
+
+/// Names the first files of a tree. Hidden ones come first, because the sender may not expect them.
+fn files_in(archive: &[u8]) -> Option<String> {
+    const NAMED_MAX: usize = 8;
+    let mut paths = Vec::new();
+    let add = |entry: ArchiveEntry| {
+        if let ArchiveContent::File(_) = entry.content {
+            let path = String::from_utf8_lossy(&entry.path);
+            paths.push(format!("/{}", path.trim_start_matches("./")));
+        }
+        Ok::<_, ArchiveError>(())
+    };
+    read_archive(archive, add).ok()?;
+    paths.sort_by_key(|path| (!path.contains("/."), path.matches('/').count()));
+    Some(short_list(paths.iter().take(NAMED_MAX), paths.len()))
 }
 
 fn describe(OmittedPart { kind, source, .. }: &OmittedPart) -> String {

@@ -221,3 +221,15 @@ fn a_page_lists_what_a_pack_lists() {
         assert!(page.headers["pack-listing"].contains("proof"));
     }
 }
+
+#[test]
+fn a_pack_names_the_hidden_files_of_its_root() {
+    let here = Workplace::new();
+    here.file("copy.wat", fixtures::COPY);
+    for name in (0..20).map(|number| number.to_string()).chain(["z/.env".into()]) {
+        here.file(format!("root/{name}"), "text");
+    }
+    here.run("run copy.wat root/0 --root root --out .").output();
+    let listed = here.run("proof pack 0.proof root/0 --root root --module copy.wat").stdout;
+    assert!(listed.contains("root.tar (/z/.env, /0, ") && listed.contains("13 more)"), "{listed}");
+}
