@@ -8,7 +8,7 @@ HEADER = "| task | result | ratio | peer |\n|---|---|---|---|"
 # Each task, with its subject and a pattern for its cases. The worst ratios belong here too.
 TASKS = [
     ("`compare` two guests on 200 inputs", "compare", "two builds .*, 200 inputs .*"),
-    ("search eight pairs for a difference; 60 s if in vain", "search", ".*, CPU time to the finding"),
+    ("search eight pairs of guests for a difference (limit: 60 s)", "search", ".*, CPU time to the finding"),
     ("send a growing folder for 14 days: bytes", "delivery", ".*: on the wire"),
     ("its CPU time", "delivery", ".*: CPU time"),
     ("resize an 11-megapixel photo", "images", "one photo"),
