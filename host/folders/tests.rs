@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::os::unix::fs::{FileExt as _, symlink};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, symlink};
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
@@ -55,6 +55,17 @@ impl MergeSite for PathBuf {
     fn create_kept(&mut self) -> anyhow::Result<PinnedDirectory> {
         Ok(PinnedDirectory::create_all(&tempfile::tempdir_in(self)?.keep())?)
     }
+}
+
+/// Merges the increment into `peer/field`, and returns whether a file was kept.
+fn merge_into(root: &Path, history: &mut FolderHistory) -> bool {
+    let create = |name| PinnedDirectory::create_all(&root.join(name)).unwrap();
+    let [above, staging, _] = ["peer", "staging", "kept"].map(create);
+    let (manifest, mut site) = (history.manifest(ID).unwrap(), root.join("kept"));
+    let mut merge = FolderMerge::new(history, &above, "field", &staging, &mut site);
+    let merged = &mut MergedEntries::default();
+    assert!(WaitingEntries::new(&manifest, merged).merge(&mut merge).unwrap().is_empty());
+    root.join("kept").read_dir().unwrap().next().is_some()
 }
 
 #[test]
@@ -112,17 +123,59 @@ fn a_merge_follows_no_link() {
         link("a/up/escape", "../.."),
     ]);
     let path = |path: &str| root.path().join(path);
-    let create = |name| PinnedDirectory::create_all(&path(name)).unwrap();
-    let [above, staging, ..] = ["peer", "staging", "peer/field"].map(create);
+    fs::create_dir_all(path("peer/field")).unwrap();
     fs::write(path("secret"), "mine").unwrap();
     symlink(root.path(), path("peer/field/out")).unwrap();
-    let (manifest, mut site) = (history.manifest(ID).unwrap(), path(""));
-    let mut merge = FolderMerge::new(&mut history, &above, "field", &staging, &mut site);
-    let merged = &mut MergedEntries::default();
-    assert!(WaitingEntries::new(&manifest, merged).merge(&mut merge).unwrap().is_empty());
+    merge_into(root.path(), &mut history);
     let texts = ["secret", "peer/field/out/secret"].map(|it| fs::read_to_string(path(it)).unwrap());
     assert_eq!(texts, ["mine", "hello"]);
     assert!(path("peer/field/a/up/escape").canonicalize().unwrap().ends_with("peer/field"));
+}
+
+#[test]
+fn a_replaced_file_is_kept_unless_the_new_one_extends_it() {
+    for (found, former, is_kept) in [("he", "he", false), ("he", "x", true), ("x", "x", true)] {
+        let former = Some(FormerVersion { digest: Digest::of(former.as_bytes()), increment: 5 });
+        let (root, mut history) = increment(&[FolderEntry { former, ..file("a", &[HELLO]) }]);
+        fs::create_dir_all(root.path().join("peer/field")).unwrap();
+        fs::write(root.path().join("peer/field/a"), found).unwrap();
+        assert_eq!(merge_into(root.path(), &mut history), is_kept, "{found}");
+    }
+}
+
+#[test]
+fn private_directories_stay_private() {
+    let (root, mut history) = increment(&[
+        entry("empty", FolderItem::Directory { is_private: true }, &[]),
+        FolderEntry { private_above: 0b10, ..file("above/a", &[HELLO]) },
+    ]);
+    merge_into(root.path(), &mut history);
+    for name in ["empty", "above"] {
+        let mode = root.path().join("peer/field").join(name).metadata().unwrap().mode();
+        assert_eq!(mode & 0o077, 0, "{name}");
+    }
+}
+
+#[test]
+fn a_part_of_the_content_is_needed_until_it_has_a_copy() {
+    let digest = Digest::of(b"el");
+    let item = FolderItem::File { digest, attributes: FileAttributes::default() };
+    let part = ContentExtent { offset: 1, bytes: 2, ..HELLO };
+    let (_root, mut history) = increment(&[entry("a", item, &[part])]);
+    assert_eq!(history.check(ID).unwrap(), IncrementState::Complete);
+    assert_eq!(history.manifest(ID).unwrap().sources(), [ID].into());
+    assert_eq!(history.with_only_copies(&[].into(), false).unwrap(), [ID].into());
+    assert_eq!(history.with_only_copies(&[digest].into(), false).unwrap(), [].into());
+}
+
+#[test]
+fn a_sum_depends_only_on_its_items() {
+    let sum = |paths: &[&str]| {
+        let (mut sum, item) = (FolderSum::default(), FolderItem::Directory { is_private: false });
+        paths.iter().for_each(|path| sum.toggle(Path::new(path), &item));
+        sum
+    };
+    assert!(sum(&["a", "b", "a"]) == sum(&["b"]) && sum(&["a"]) != sum(&["b"]));
 }
 
 #[test]

@@ -208,6 +208,17 @@ mod tests {
     }
 
     #[test]
+    fn a_record_is_read_only_whole_and_at_its_offset() {
+        let mut file = tempfile::tempfile().unwrap();
+        file.write_all(&written(&[b"first", b"second"])).unwrap();
+        let read = |offset, end| framing().read_at(&file, offset, end).unwrap();
+        assert_eq!(
+            [read(25, 51), read(24, 51), read(25, 50)],
+            [Some(b"second".into()), None, None]
+        );
+    }
+
+    #[test]
     fn a_flipped_bit_damages_only_its_own_record() {
         let payloads: [&[u8]; 3] = [b"first", b"second", b"third"];
         let (bytes, starts) = (written(&payloads), [0, 25, 51, 76]);

@@ -156,6 +156,57 @@ fn a_torn_batch_takes_the_later_ones_with_it_and_is_no_loss() {
     let database = open(&path);
     assert!(records(&database) == expected && database.loss().unwrap().is_none());
     assert_eq!(database.health().rebuilds, 1);
+    assert_eq!(path.join("log-1").metadata().unwrap().len(), ends[4]);
+}
+
+#[test]
+fn a_log_that_is_cut_between_batches_has_a_loss() {
+    let (_directory, path) = place();
+    let (_, ends) = five_batches(&path);
+    File::options().write(true).open(path.join("log-1")).unwrap().set_len(ends[2]).unwrap();
+    fs::remove_dir_all(path.join("index")).unwrap();
+    assert!(open(&path).loss().unwrap().is_some());
+}
+
+#[test]
+fn a_purge_leaves_no_byte_of_a_replaced_value() {
+    let (_directory, path) = place();
+    for value in [b"secret", b"public"] {
+        let database = open(&path);
+        database.flush(put(&database, b"k", value)).unwrap();
+    }
+    let has_secret = |name| fs::read(path.join(name)).unwrap().windows(6).any(|it| it == b"secret");
+    assert!(has_secret("index/db") && has_secret("log-1"));
+    let database = open(&path);
+    database.purge().unwrap();
+    assert!(!has_secret("index/db") && !has_secret("log-2"));
+}
+
+#[test]
+fn the_end_file_has_the_last_two_ends() {
+    let (_directory, path) = place();
+    let (_, ends) = five_batches(&path);
+    let slots = end::read_slots::<end::LogEnd>(&EndFile::path(&path)).unwrap();
+    let mut found = Vec::from_iter(slots.iter().map(|end| end.bytes));
+    found.sort_unstable();
+    assert_eq!(found, ends[3..]);
+}
+
+#[test]
+fn a_compacted_log_wins_over_an_older_index_and_end() {
+    let (directory, path) = place();
+    let (older, index) = (directory.path().join("older"), path.join("index"));
+    five_batches(&path);
+    copy_entries(&index, &older, |_| true).unwrap();
+    let older_end = fs::read(EndFile::path(&path)).unwrap();
+    let database = open(&path);
+    database.flush(put(&database, b"k\x01\0", b"short")).unwrap();
+    database.purge().unwrap();
+    drop(database);
+    fs::remove_dir_all(&index).unwrap();
+    fs::rename(older, index).unwrap();
+    fs::write(EndFile::path(&path), older_end).unwrap();
+    assert!(open(&path).get(b"k\x01\0").unwrap().unwrap() == b"short");
 }
 
 #[test]
