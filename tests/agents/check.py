@@ -82,6 +82,7 @@ if __name__ == "__main__":
         else:
             checks = habits.check, variables.check, layers.check, edits.check, time_zones.check, write_back.check
             sessions.check(node, Path(npm), copies.check, *checks)
+            asyncio.run(write_back.marks_and_pages(node))
             with node.serving():
                 scripts.check(node)
                 asyncio.run(released.check_version_3(node))

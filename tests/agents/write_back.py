@@ -104,7 +104,6 @@ async def marks_and_pages(node: Node) -> None:
 
 
 async def check(node: Node) -> None:
-    await marks_and_pages(node)
     await generated_operations(node)
     verdict = node.output("verify", "generated", "--step", "1")
     assert "restored" in verdict and "edited outside" not in verdict, verdict
