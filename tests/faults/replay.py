@@ -4,11 +4,10 @@
     tests/faults/replay.py [NAME...]
 
 The first line of each patch names the tests that must fail: those of the patched package if `OPTIONS` has it, and
-else crash tests. A first word such as `it:` names another key of `OPTIONS`.
-For a patch of a verifier, the line has options of the conformance suite. A patch is in the working
-tree while its tests build or run; `.ci/run faults` works on a copy. Each NAME is a part of a patch's name and selects
-it; without a NAME, all patches are tried. A Rust test that hangs counts as failed, because some of these faults let a
-guest run for ever.
+else crash tests. A first word such as `it:` names another key of `OPTIONS`. For a patch of a verifier, the line has
+options of the conformance suite. A patch is in the working tree while its tests build or run; `.ci/run faults` works
+on a copy. Each NAME is a part of a patch's name and selects it; without a NAME, all patches are tried. A Rust test that
+hangs counts as failed, because some of these faults let a guest run for ever.
 """
 
 import json

@@ -11,6 +11,7 @@ fn text_keeps_each_byte_and_stays_text() {
     for (bytes, html) in [
         (&b"[90071992547409.93,\t1e400]"[..], "[90071992547409.93,\t1e400]"),
         (b"<svg></mark>\x07", "&lt;svg&gt;&lt;/mark&gt;<mark>\\u{7}</mark>"),
+        (b"<script>&", "&lt;script&gt;&amp;"),
         (b"\none\r\ntwo\n", "\n\none\ntwo\n"),
         (b"# note\rrun()", "# note<mark>\\r</mark>\nrun()"),
         (b"Gr\xfc\xdfe aus Bonn", "Gr<mark>\\xfc\\xdf</mark>e aus Bonn"),
