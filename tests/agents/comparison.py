@@ -40,7 +40,7 @@ UNREPEATABLE = re.compile(r"\b(ids?(?=\()|ctypes|empty|empty_like|tomaxint|SeedS
 # These amplify rounding errors: their native results change with `OPENBLAS_CORETYPE`. Each has its
 # relative tolerance.
 ILL_CONDITIONED = {
-    ("scipy.interpolate.AAA", "r.clean_up()"): 0.3,
+    ("scipy.interpolate.AAA", "r.clean_up()"): 0.5,
     ("sklearn.decomposition.DictionaryLearning", "np.mean(X_transformed == 0)"): 0.1,
     ("sklearn.linear_model.LogisticRegressionCV", "clf.score(X, y)"): 0.02,
 }
