@@ -6,8 +6,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use compute_folders::attributes::create_file;
+use compute_folders::{ExtractError, ExtractResult};
 use tempfile::TempDir;
 
 use crate::base::private_file;
@@ -16,7 +17,7 @@ use crate::file_tree::PinnedDirectory;
 use crate::key::{NodeKey, PublicKey};
 use crate::proof::Blob;
 use crate::sealed::SealedHeader;
-use crate::unpack::unpack;
+use crate::unpack::{truncated, unpack};
 use crate::wire::{BundleName, FileAttributes, ReceiptId};
 
 /// Beginning of the names of temporary directories.
@@ -73,13 +74,16 @@ impl BundledFile {
     pub fn unseal(
         mut self,
         key_of: impl FnOnce(&PublicKey) -> anyhow::Result<NodeKey>,
-    ) -> anyhow::Result<Self> {
+    ) -> ExtractResult<Self> {
         let mut start = Vec::new();
-        self.content.by_ref().take(SealedHeader::BYTES as u64).read_to_end(&mut start)?;
-        let Some(header) = SealedHeader::read(&start)? else {
+        let read = self.content.by_ref().take(SealedHeader::BYTES as u64).read_to_end(&mut start);
+        read.map_err(ExtractError::of_content)?;
+        let header = SealedHeader::read(&start).map_err(|it| ExtractError::Archive(it.into()))?;
+        let Some(header) = header else {
             return Ok(Self { content: Box::new(Cursor::new(start).chain(self.content)), ..self });
         };
-        let opened = header.open(&key_of(header.recipient())?, self.content)?;
+        let key = key_of(header.recipient()).map_err(ExtractError::Archive)?;
+        let opened = header.open(&key, self.content).map_err(ExtractError::of_content)?;
         Ok(Self { name: opened.name().cloned(), content: Box::new(opened), ..self })
     }
 
@@ -99,25 +103,27 @@ impl BundledFile {
         above: &PinnedDirectory,
         attributes: FileAttributes,
         mut reserve: impl FnMut(u64) -> anyhow::Result<()>,
-    ) -> anyhow::Result<ExtractedFile<'_>> {
+    ) -> ExtractResult<ExtractedFile<'_>> {
         let new =
             ExtractedFile::begin(above, self.name.as_ref().map_or("file", BundleName::file_name))?;
         let ExtractedFile { path, directory, .. } = &new;
         let mut content = BufReader::with_capacity(CHUNK_BYTES, self.content);
         if let Some(name) = self.name.filter(BundleName::is_folder) {
-            let reserve = |bytes| {
-                ensure!(bytes <= self.bundle_bytes, "the archive ends within it");
-                reserve(bytes)
+            let reserve = |bytes| match bytes <= self.bundle_bytes {
+                true => reserve(bytes).map_err(ExtractError::Quota),
+                false => Err(truncated()),
             };
-            unpack(&mut content, name.file_name(), directory, reserve).with_context(|| {
-                format!("its folder cannot be unpacked; the bundle is `{}`", self.bundle.display())
+            let bundle = self.bundle.display();
+            unpack(&mut content, name.file_name(), directory, reserve).map_err(|error| {
+                error.at(format!("its folder cannot be unpacked; the bundle is `{bundle}`"))
             })?;
             // The end of the bundle is behind that of the archive.
-            io::copy(&mut content, &mut io::sink())?;
+            io::copy(&mut content, &mut io::sink()).map_err(ExtractError::of_content)?;
             rustix::fs::syncfs(&directory.0).map_err(io::Error::from)?;
         } else {
-            reserve(self.bundle_bytes)?;
-            create_file(path, attributes, |file| io::copy(&mut content, file))?.sync_all()?;
+            reserve(self.bundle_bytes).map_err(ExtractError::Quota)?;
+            let file = create_file(path, attributes, |file| io::copy(&mut content, file));
+            file.map_err(ExtractError::of_content)?.sync_all()?;
         }
         Ok(new)
     }

@@ -12,19 +12,19 @@ mod directory;
 mod folder;
 
 use std::collections::HashSet;
-use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
+use compute_folders::ExtractResult;
 use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 use self::directory::InboxDirectory;
 pub use self::directory::kept_prefix;
 use self::folder::FolderPublisher;
-use self::space::{InboxShortage, InboxSpace};
+use self::space::InboxSpace;
 use super::Courier;
 use super::extract::BundledFile;
 use super::sealed::SEALED_NAME;
@@ -77,11 +77,6 @@ struct InboxTurn<'a> {
     inbox: &'a CourierInbox,
     file: (KeyName, CourierFileId),
 }
-
-/// Marks an error whose cause is in the bundle.
-#[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-struct UnusableBundle(anyhow::Error);
 
 impl Courier {
     /// Publishes the bundles that arrive from now on in `path`, and leaves `reserve_bytes` free on
@@ -223,16 +218,17 @@ impl Courier {
         carrier: &PublicKey,
         id: &ReceiptId,
         former: UnpublishedBundle,
-        result: anyhow::Result<()>,
+        result: ExtractResult<()>,
     ) -> Result<(), CourierStoreError> {
         let Err(error) = result else {
             return self.store.update_unpublished(carrier, id, None);
         };
-        let is_final = error.is::<UnusableBundle>();
+        let is_final = error.is_final();
         if !is_final {
             inbox.failed.notify_one();
         }
-        let causes = error.chain().map(|cause| format!("{:.CAUSE_CHARS_MAX$}", cause.to_string()));
+        let causes = anyhow::Chain::new(&error)
+            .map(|cause| format!("{:.CAUSE_CHARS_MAX$}", cause.to_string()));
         let problem = printable(&causes.collect::<Vec<_>>().join(": "));
         if former.problem.as_ref() == Some(&problem) {
             return Ok(());
@@ -249,22 +245,21 @@ impl Courier {
         peer: &KeyName,
         id: &ReceiptId,
         received: &Received,
-    ) -> anyhow::Result<()> {
+    ) -> ExtractResult<()> {
         let peers = self.peers();
         peers.named(peer).context(NO_PEER)?;
-        let file = self.open_received(received).map_err(classify)?;
+        let file = self.open_received(received)?;
         let name = file.file_name(id);
         let directory = InboxDirectory::open(&inbox.path, &inbox.state)?;
         let place = directory.place(peer, &name)?;
         place.check_replaceable()?;
         let mut reservation = inbox.space.begin(&directory.root, &peers, peer)?;
         let reserve = |bytes| Ok(reservation.add_entry(bytes)?);
-        let new = file.extract(&directory.staging, received.attributes(), reserve);
-        let new = new.map_err(classify)?;
-        place.fill(&new.path, reservation, self.now_ms())
+        let new = file.extract(&directory.staging, received.attributes(), reserve)?;
+        Ok(place.fill(&new.path, reservation, self.now_ms())?)
     }
 
-    pub(crate) fn open_received(&self, received: &Received) -> anyhow::Result<BundledFile> {
+    pub(crate) fn open_received(&self, received: &Received) -> ExtractResult<BundledFile> {
         let path = self.store.received_path(&received.bundle);
         let file = BundledFile::open(path, received.bundle, received.name.clone(), Arc::default())?;
         // A file that was sent under its own name arrives as it is, whatever its first bytes are.
@@ -302,27 +297,5 @@ impl Drop for InboxTurn<'_> {
     fn drop(&mut self) {
         self.inbox.busy.lock().remove(&self.file);
         self.inbox.released.notify_all();
-    }
-}
-
-/// Marks an error of extraction as [`UnusableBundle`], unless its cause is in this machine.
-fn classify(error: anyhow::Error) -> anyhow::Error {
-    // The entry at which the space ran out does not matter, and differs between attempts.
-    let error = match error.downcast::<InboxShortage>() {
-        Ok(shortage) => return shortage.into(),
-        Err(error) => error,
-    };
-    match error.downcast_ref::<io::Error>().map(io::Error::kind) {
-        // The system reports no `Other`. The rest are repeated and impossible names.
-        None
-        | Some(
-            ErrorKind::Other
-            | ErrorKind::UnexpectedEof
-            | ErrorKind::AlreadyExists
-            | ErrorKind::NotADirectory
-            | ErrorKind::InvalidInput
-            | ErrorKind::InvalidFilename,
-        ) => UnusableBundle(error).into(),
-        Some(_) => error,
     }
 }

@@ -6,9 +6,10 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, ensure};
 use compute_folders::attributes::create_file;
 use compute_folders::rules::{PATH_BYTES_MAX, check_path, check_target};
+use compute_folders::{ExtractError, ExtractResult};
 use tar::{Archive, EntryType};
 
 use crate::base::text::printable;
@@ -57,74 +58,119 @@ pub fn unpack(
     archive: impl Read,
     name: &str,
     to: &PinnedDirectory,
-    mut reserve: impl FnMut(u64) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
+    mut reserve: impl FnMut(u64) -> ExtractResult<()>,
+) -> ExtractResult<()> {
     reserve(0)?;
-    let (mut tally, mut links) = (FolderTally::default(), Vec::new());
+    let mut folder = NewFolder { name, to, reserve, tally: FolderTally::default(), links: vec![] };
     let (mut long_path, mut long_target) = (None, None);
+    let damaged = |error| ExtractError::of_content(error).at("the archive is damaged".into());
     // The crate would allocate as much memory for a long path as a header says.
     let mut archive = Archive::new(archive);
     for entry in archive.entries()?.raw(true) {
-        let mut entry = entry.context("the archive is damaged")?;
-        let kind = entry.header().entry_type();
-        if matches!(kind, EntryType::GNULongName | EntryType::GNULongLink) {
-            let mut text = Vec::new();
-            entry.by_ref().take(PATH_BYTES_MAX + 1).read_to_end(&mut text)?;
-            text.pop_if(|last| *last == 0);
-            let long =
-                if kind == EntryType::GNULongName { &mut long_path } else { &mut long_target };
-            *long = Some(text);
-            continue;
+        let mut entry = entry.map_err(damaged)?;
+        match entry.header().entry_type() {
+            EntryType::GNULongName => long_path = Some(long_text(entry)?),
+            EntryType::GNULongLink => long_target = Some(long_text(entry)?),
+            _ => {
+                let full = long_path.take().unwrap_or_else(|| entry.path_bytes().into_owned());
+                let added = folder.add(&full, long_target.take(), &mut entry);
+                added.map_err(|error| error.at(quoted(&full)))?;
+            }
         }
-        let full = long_path.take().unwrap_or_else(|| entry.path_bytes().into_owned());
-        let context = || format!("`{}`", printable(&String::from_utf8_lossy(&full)));
-        let path = below(&full, name).with_context(context)?;
-        tally.add(kind, &path).with_context(context)?;
+    }
+    folder.finish()
+}
+
+/// A folder that is being unpacked.
+struct NewFolder<'a, R> {
+    name: &'a str,
+    to: &'a PinnedDirectory,
+    reserve: R,
+    tally: FolderTally,
+    /// The path and the target of each link.
+    links: Vec<(PathBuf, Vec<u8>)>,
+}
+
+impl<R: FnMut(u64) -> ExtractResult<()>> NewFolder<'_, R> {
+    fn add(
+        &mut self,
+        full: &[u8],
+        long_target: Option<Vec<u8>>,
+        entry: &mut tar::Entry<'_, impl Read>,
+    ) -> ExtractResult<()> {
+        let kind = entry.header().entry_type();
+        let path = below(full, self.name).map_err(ExtractError::Archive)?;
+        self.tally.add(kind, &path).map_err(ExtractError::Archive)?;
         let is_top = kind == EntryType::Directory && path.as_os_str().is_empty();
-        let is_private = entry.header().mode().with_context(context)? & 0o004 == 0;
+        let is_private = entry.header().mode().map_err(ExtractError::of_content)? & 0o004 == 0;
         let folder_mode = if is_private { PRIVATE } else { SHARED };
-        if tally.entries == 1 {
-            to.create(name, if is_top { folder_mode } else { SHARED })?;
+        if self.tally.entries == 1 {
+            self.to.create(self.name, if is_top { folder_mode } else { SHARED })?;
         }
         if is_top {
-            continue;
+            return Ok(());
         }
-        reserve(entry.size()).with_context(context)?;
-        let at = Path::new(name).join(&path);
-        let (folder, last) = folder_of(&at, to).with_context(context)?;
+        (self.reserve)(entry.size())?;
+        let at = Path::new(self.name).join(&path);
+        let (folder, last) = folder_of(&at, self.to)?;
         match kind {
-            EntryType::Directory => folder.create(last, folder_mode).with_context(context)?,
+            EntryType::Directory => {
+                folder.create(last, folder_mode).map_err(ExtractError::of_content)
+            }
             EntryType::Regular => {
-                unpack_file(&folder.join(last), &mut entry).with_context(context)?;
+                let bytes =
+                    unpack_file(&folder.join(last), entry).map_err(ExtractError::of_content)?;
+                if bytes == entry.size() { Ok(()) } else { Err(truncated()) }
             }
             EntryType::Symlink => {
-                let target = long_target.take();
-                let target = target.or_else(|| Some(entry.link_name_bytes()?.into_owned()));
+                let target = long_target.or_else(|| Some(entry.link_name_bytes()?.into_owned()));
                 let target = target.unwrap_or_default();
-                check_target(&path, &target).with_context(context)?;
-                links.push((at, target));
+                check_target(&path, &target).map_err(ExtractError::Archive)?;
+                self.links.push((at, target));
+                Ok(())
             }
-            _ => bail!("{} is neither a file nor a folder nor a link", context()),
+            _ => {
+                Err(ExtractError::Archive(anyhow!("it is neither a file nor a folder nor a link")))
+            }
         }
     }
-    if tally.entries == 0 {
-        to.create(name, SHARED)?;
+
+    fn finish(self) -> ExtractResult<()> {
+        if self.tally.entries == 0 {
+            self.to.create(self.name, SHARED)?;
+        }
+        for (at, target) in self.links {
+            let (folder, last) = folder_of(&at, self.to)?;
+            symlink(OsStr::from_bytes(&target), folder.join(last))
+                .map_err(|it| ExtractError::of_content(it).at(quoted(at.as_os_str().as_bytes())))?;
+        }
+        Ok(())
     }
-    for (at, target) in links {
-        let (folder, last) = folder_of(&at, to)?;
-        symlink(OsStr::from_bytes(&target), folder.join(last))
-            .with_context(|| format!("`{}`", printable(&at.to_string_lossy())))?;
-    }
-    Ok(())
+}
+
+pub fn truncated() -> ExtractError {
+    ExtractError::Archive(anyhow!("the archive ends within it"))
+}
+
+fn quoted(path: &[u8]) -> String {
+    format!("`{}`", printable(&String::from_utf8_lossy(path)))
+}
+
+fn long_text(entry: impl Read) -> ExtractResult<Vec<u8>> {
+    let mut text = Vec::new();
+    entry.take(PATH_BYTES_MAX + 1).read_to_end(&mut text).map_err(ExtractError::of_content)?;
+    text.pop_if(|last| *last == 0);
+    Ok(text)
 }
 
 /// Opens the folder of an entry, and returns it with the entry's name.
 fn folder_of<'a>(
     path: &'a Path,
     to: &PinnedDirectory,
-) -> anyhow::Result<(PinnedDirectory, &'a OsStr)> {
-    let folder = if_exists(to.open(path.parent().unwrap_or(path)))?;
-    folder.zip(path.file_name()).context("it is in no folder of the archive")
+) -> ExtractResult<(PinnedDirectory, &'a OsStr)> {
+    let folder = if_exists(to.open(path.parent().unwrap_or(path)));
+    let found = folder.map_err(ExtractError::of_content)?.zip(path.file_name());
+    found.context("it is in no folder of the archive").map_err(ExtractError::Archive)
 }
 
 fn below(path: &[u8], name: &str) -> anyhow::Result<PathBuf> {
@@ -135,14 +181,13 @@ fn below(path: &[u8], name: &str) -> anyhow::Result<PathBuf> {
     Ok(names.map(OsStr::from_bytes).collect())
 }
 
-fn unpack_file(path: &Path, entry: &mut tar::Entry<'_, impl Read>) -> anyhow::Result<()> {
+/// Returns the bytes that it has written.
+fn unpack_file(path: &Path, entry: &mut tar::Entry<'_, impl Read>) -> io::Result<u64> {
     let mode = entry.header().mode()?;
     let attributes = FileAttributes {
         modified_ns: (i128::from(entry.header().mtime()?) * 1_000_000_000).try_into().ok(),
         is_executable: mode & EXECUTABLE != 0,
         is_private: mode & 0o004 == 0,
     };
-    let bytes = create_file(path, attributes, |file| io::copy(entry, file))?.stream_position()?;
-    ensure!(bytes == entry.size(), "the archive ends within it");
-    Ok(())
+    create_file(path, attributes, |file| io::copy(entry, file))?.stream_position()
 }

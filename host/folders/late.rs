@@ -8,6 +8,7 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
+use crate::error::ExtractError;
 use crate::manifest::{EntryChange, FolderEntry, IncrementManifest};
 use crate::merge::{EntryPlace, FolderMerge};
 
@@ -91,7 +92,7 @@ impl<'a> WaitingEntries<'a> {
     }
 
     /// Merges each entry that it can, and returns the others with their errors.
-    pub fn merge(self, merge: &mut FolderMerge<'_>) -> io::Result<Vec<(&'a Path, anyhow::Error)>> {
+    pub fn merge(self, merge: &mut FolderMerge<'_>) -> io::Result<Vec<(&'a Path, ExtractError)>> {
         let placed = self.places.iter().map(|(index, place)| (&self.entries[*index], *place));
         let results = merge.apply(&placed.collect::<Vec<_>>())?;
         let mut failures = Vec::new();

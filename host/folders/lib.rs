@@ -10,6 +10,7 @@ pub mod file_tree;
 pub mod attributes;
 pub mod rules;
 pub mod stamp;
+mod error;
 mod span;
 mod report;
 mod blocks;
@@ -29,6 +30,7 @@ mod restore;
 use compute_base::{self as base, digest, storage};
 
 pub use self::catalog::FolderCatalog;
+pub use self::error::{ExtractError, ExtractResult};
 pub use self::history::{FolderHistory, IncrementState};
 pub use self::late::{MergedEntries, WaitingEntries};
 pub use self::manifest::{IncrementManifest, link_digest};

@@ -10,12 +10,13 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use anyhow::{Context as _, ensure};
+use anyhow::anyhow;
 
 use crate::attributes::create_file;
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
 use crate::digest::Digest;
+use crate::error::{ExtractError, ExtractResult};
 use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, begins_with, rename_new};
 use crate::history::FolderHistory;
 use crate::manifest::{EntryChange, FolderEntry, FolderItem, link_digest};
@@ -85,7 +86,7 @@ impl<'a> FolderMerge<'a> {
     pub(crate) fn apply(
         &mut self,
         entries: &[(&FolderEntry, EntryPlace)],
-    ) -> io::Result<Vec<anyhow::Result<()>>> {
+    ) -> io::Result<Vec<ExtractResult<()>>> {
         let staging = self.staging;
         let new = |index: usize| staging.join(index.to_string());
         let mut results = Vec::new();
@@ -112,15 +113,17 @@ impl<'a> FolderMerge<'a> {
         Ok(results)
     }
 
-    fn stage(&mut self, entry: &FolderEntry, new: &Path) -> anyhow::Result<()> {
+    fn stage(&mut self, entry: &FolderEntry, new: &Path) -> ExtractResult<()> {
         match entry.item() {
             Some(FolderItem::File { digest, attributes }) => {
-                let content = self.history.content(entry, *digest)?;
-                self.site.reserve(entry.bytes())?;
-                create_file(new, *attributes, |file| content.copy_to(file))?;
+                let content =
+                    self.history.content(entry, *digest).map_err(ExtractError::of_content)?;
+                self.site.reserve(entry.bytes()).map_err(ExtractError::Quota)?;
+                create_file(new, *attributes, |file| content.copy_to(file))
+                    .map_err(ExtractError::of_content)?;
             }
             Some(FolderItem::Link { target }) => {
-                self.site.reserve(0)?;
+                self.site.reserve(0).map_err(ExtractError::Quota)?;
                 symlink(OsStr::from_bytes(target), new)?;
             }
             Some(FolderItem::Directory { .. }) | None => {}
@@ -128,7 +131,7 @@ impl<'a> FolderMerge<'a> {
         Ok(())
     }
 
-    fn place(&mut self, entry: &FolderEntry, place: EntryPlace, new: &Path) -> anyhow::Result<()> {
+    fn place(&mut self, entry: &FolderEntry, place: EntryPlace, new: &Path) -> ExtractResult<()> {
         let path = self.name.join(entry.path());
         let (parent, name) = split(&path);
         match (&entry.change, place) {
@@ -162,7 +165,7 @@ impl<'a> FolderMerge<'a> {
         new: &Path,
         old: &Path,
         path: &Path,
-    ) -> anyhow::Result<()> {
+    ) -> ExtractResult<()> {
         if let Some(metadata) = if_exists(old.symlink_metadata())? {
             check_replaceable(old, &self.nodes)?;
             if self.is_restorable(entry, new, old) {
@@ -181,7 +184,7 @@ impl<'a> FolderMerge<'a> {
         new: &Path,
         old: &Path,
         path: &Path,
-    ) -> anyhow::Result<()> {
+    ) -> ExtractResult<()> {
         let Some(metadata) = if_exists(old.symlink_metadata())? else { return Ok(()) };
         check_replaceable(old, &self.nodes)?;
         if metadata.is_dir() {
@@ -213,7 +216,7 @@ impl<'a> FolderMerge<'a> {
         &mut self,
         path: &Path,
         private: u128,
-    ) -> anyhow::Result<Rc<PinnedDirectory>> {
+    ) -> ExtractResult<Rc<PinnedDirectory>> {
         if let Some((_, last)) = self.last.as_ref().filter(|(last, _)| last == path) {
             return Ok(last.clone());
         }
@@ -226,17 +229,19 @@ impl<'a> FolderMerge<'a> {
                 self.keep(&directory.join(name), &reached)?;
             }
             if !found.is_some_and(|found| found.is_dir()) {
-                self.site.reserve(0)?;
+                self.site.reserve(0).map_err(ExtractError::Quota)?;
                 directory.create(name, if private >> depth & 1 == 1 { PRIVATE } else { SHARED })?;
             }
             directory = directory.open(name)?;
-            ensure!(!is_of_node(&directory, &self.nodes), "it is in the data of a node; move that");
+            if is_of_node(&directory, &self.nodes) {
+                return Err(anyhow!("it is in the data of a node; move that").into());
+            }
         }
         Ok(self.last.insert((reached, Rc::new(directory))).1.clone())
     }
 
     /// Moves `from` to `path` in the directory of kept files.
-    fn keep(&mut self, from: &Path, path: &Path) -> anyhow::Result<()> {
+    fn keep(&mut self, from: &Path, path: &Path) -> ExtractResult<()> {
         let kept = match &mut self.kept {
             Some(kept) => kept,
             none => none.insert(self.site.create_kept()?),
@@ -245,7 +250,7 @@ impl<'a> FolderMerge<'a> {
         let mut directory = kept.open("")?;
         for name in parent {
             if if_exists(directory.open(name))?.is_none() {
-                self.site.reserve(0)?;
+                self.site.reserve(0).map_err(ExtractError::Quota)?;
                 directory.create(name, PRIVATE)?;
             }
             directory = directory.open(name)?;
@@ -256,7 +261,9 @@ impl<'a> FolderMerge<'a> {
             self.kept = None;
             return self.keep(from, path);
         }
-        rename_new(from, &to).context("cannot keep what has its name")
+        rename_new(from, &to).map_err(|error| {
+            ExtractError::from(error).context("cannot keep what has its name".into())
+        })
     }
 }
 

@@ -24,7 +24,7 @@ pub fn restore(
             current.push((entry, EntryPlace::Folder));
         }
         for (result, (entry, _)) in merge.apply(&current)?.into_iter().zip(current) {
-            result.or_else(|error| on_failure(entry.path(), error))?;
+            result.or_else(|error| on_failure(entry.path(), error.into()))?;
         }
         if sum == newest.head.sum {
             return Ok(true);

@@ -62,10 +62,10 @@ pub fn save(
         write_folder(&stored, history, inbox, options, &is_interrupted, &mut status)
     } else {
         BundledFile::open(stored, received.bundle, received.name.clone(), is_interrupted.clone())
-            .and_then(|file| file.unseal(|to| secret_key(to, options.key.as_deref(), node)))
+            .and_then(|file| Ok(file.unseal(|to| secret_key(to, options.key.as_deref(), node))?))
             .and_then(|file| {
                 write(&file.file_name(&received.id), options, |directory| {
-                    file.extract(directory, received.attributes, |_| Ok(()))
+                    Ok(file.extract(directory, received.attributes, |_| Ok(()))?)
                 })
             })
     };

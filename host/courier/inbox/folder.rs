@@ -3,12 +3,14 @@
 use std::path::Path;
 
 use anyhow::Context as _;
-use compute_folders::{FolderMerge, IncrementState, MergeSite, WaitingEntries};
+use compute_folders::{
+    ExtractError, ExtractResult, FolderMerge, IncrementState, MergeSite, WaitingEntries,
+};
 use parking_lot::RwLockReadGuard;
 
 use super::directory::{InboxDirectory, InboxPlace};
 use super::space::InboxReservation;
-use super::{CourierInbox, InboxPass, NO_PEER, UnusableBundle, classify};
+use super::{CourierInbox, InboxPass, NO_PEER};
 use crate::Courier;
 use crate::extract::TEMPORARY;
 use crate::file_tree::PinnedDirectory;
@@ -59,7 +61,7 @@ impl FolderPublisher<'_> {
         Ok(())
     }
 
-    fn merge(&self, held: &mut [StoredIncrement], at: usize) -> anyhow::Result<()> {
+    fn merge(&self, held: &mut [StoredIncrement], at: usize) -> ExtractResult<()> {
         let (store, carrier) = (&self.courier.store, &self.folder.carrier);
         let StoredIncrement { span, mut merged, .. } = held[at].clone();
         let mut history = self.courier.history_of(held);
@@ -117,14 +119,19 @@ impl FolderPublisher<'_> {
 }
 
 /// Returns one error for all, and one that a retry may end if there is any.
-fn summary_of(name: &str, failures: Vec<(&Path, anyhow::Error)>) -> Option<anyhow::Error> {
+fn summary_of(name: &str, failures: Vec<(&Path, ExtractError)>) -> Option<ExtractError> {
     let others = match failures.len().checked_sub(1)? {
         0 => String::new(),
         count => format!(" and {count} more"),
     };
-    let classified = failures.into_iter().map(|(path, error)| (path, classify(error)));
-    let (path, error) = classified.min_by_key(|(_, error)| error.is::<UnusableBundle>())?;
+    let (path, error) = failures.into_iter().min_by_key(|(_, error)| error.is_final())?;
     Some(error.context(format!("`{name}/{}`{others}", path.display())))
+}
+
+impl From<CourierStoreError> for ExtractError {
+    fn from(error: CourierStoreError) -> Self {
+        Self::Disk(error.into())
+    }
 }
 
 impl MergeSite for InboxSite<'_> {

@@ -211,6 +211,21 @@ fn each_file_is_judged_alone() {
 }
 
 #[test]
+fn a_file_appears_when_the_receiver_has_removed_its_obstacle() {
+    let pair = FolderPair::new("");
+    let obstacle = format!("{COPY}/notes");
+    pair.bob.here.file(&obstacle, fs::read(pair.bob.state().join("node.key")).unwrap());
+    pair.write("notes", "text");
+    pair.alice.succeeds("send field --incremental");
+    let ran = pair.alice.run("flush");
+    assert!(ran.stderr.contains("not up to date"), "{ran:?}");
+    let obstacle = pair.bob.here.path(obstacle);
+    fs::remove_file(&obstacle).unwrap();
+    wait_until("a retry", || obstacle.exists());
+    pair.is_equal("field", COPY);
+}
+
+#[test]
 fn a_database_travels_only_with_its_journal() {
     let pair = FolderPair::new("");
     let write = |day: u8| pair.write("db", format!("SQLite format 3\0{day}"));
