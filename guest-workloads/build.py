@@ -20,6 +20,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parent.parent / "workloads"))
 
+from debian_packages import unpack
 from inputs import check_listed, sources_digest
 from toolchains import CACHE, ROOT, Failed, Unavailable, blake3, environment, fetched, record, registry_remaps, run, rust, zig
 
@@ -102,20 +103,6 @@ class Rust(Cargo):
 
         # The links point into one toolchain, so the name depends on it.
         return fetched(f"crates-{blake3(bytes(packaged) + lock)[:16]}", fetch)
-
-
-def unpack(folder, packages):
-    """Downloads and unpacks packages without root. Of apt's settings only the sources are used; its lists are separate."""
-    downloads = folder / "downloads"
-    for name in ("lists/partial", "cache/archives/partial"):
-        (downloads / name).mkdir(parents=True)
-    apt = ["apt-get", "-qq", "-o", f"Dir::State::Lists={downloads}/lists", "-o", f"Dir::Cache={downloads}/cache"]
-    apt += ["-o", "APT::Sandbox::User="]
-    run([*apt, "update"], Unavailable)
-    run([*apt, "download", *packages], Unavailable, cwd=downloads)
-    for package in sorted(downloads.glob("*.deb")):
-        run(["dpkg", "-x", package, folder], Unavailable)
-    shutil.rmtree(downloads)
 
 
 class C:

@@ -16,8 +16,15 @@ from toolchains import Failed, Unavailable, fetched, run
 
 # The source archive of a release has the archives here.
 ENCLOSED = Path(__file__).resolve().parent / "archives"
-# The first has only current versions. The second has those of a day, on which all pins were current.
-MIRRORS = ["http://deb.debian.org/debian", "https://snapshot.debian.org/archive/debian/20261226T000000Z"]
+
+
+def snapshot_of(archive: str) -> str:
+    """Returns the address of an archive of Debian as of a day on which all pins were current."""
+    return f"https://snapshot.debian.org/archive/{archive}/20261226T000000Z"
+
+
+# The first has only current versions.
+MIRRORS = ["http://deb.debian.org/debian", snapshot_of("debian")]
 
 
 @dataclass(frozen=True)
