@@ -6,9 +6,10 @@ use anyhow::{Context as _, bail, ensure};
 use reqwest::header::{LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, StatusCode, Url};
+use uv_netrc::Netrc;
 
 use super::BYTES_MAX;
-use super::settings::{IndexSettings, add_netrc_credentials};
+use super::settings::{IndexSettings, add_netrc_credentials, read_netrc};
 use compute_base::http_client;
 use compute_interface::client;
 use compute_python_data::Wheel;
@@ -56,6 +57,7 @@ struct IndexClient {
     client: Client,
     /// The package's page, with the credentials of the index.
     page: Url,
+    netrc: Netrc,
     file: &'static str,
 }
 
@@ -64,9 +66,10 @@ impl IndexClient {
         let page = Url::parse(&format!("{}/{}/", address.trim_end_matches('/'), wheel.release().0));
         let page = page.ok().filter(|url| ["http", "https"].contains(&url.scheme()));
         let mut page = page.context("the address of the package index is no HTTP URL")?;
-        add_netrc_credentials(&mut page);
+        let netrc = read_netrc();
+        add_netrc_credentials(&mut page, &netrc, Some("default"));
         let client = http_client::downloads()?.redirect(Policy::none()).read_timeout(PAUSE_MAX);
-        Ok(Self { client: client.build()?, page, file: wheel.file })
+        Ok(Self { client: client.build()?, page, netrc, file: wheel.file })
     }
 
     async fn wheel(&self) -> anyhow::Result<Vec<u8>> {
@@ -125,7 +128,7 @@ impl IndexClient {
             let _ = url.set_username(self.page.username());
             let _ = url.set_password(self.page.password());
         } else if url.scheme() == "https" {
-            add_netrc_credentials(&mut url);
+            add_netrc_credentials(&mut url, &self.netrc, None);
         }
         url
     }

@@ -6,8 +6,10 @@ use std::path::{Path, PathBuf};
 
 use reqwest::Url;
 use toml::{Table, Value};
+use uv_netrc::Netrc;
 
 use compute_batch::files;
+use compute_interface::terminal::print_error;
 
 /// Longest file of settings; real ones have a few KiB.
 const SETTINGS_BYTES_MAX: u64 = 16 << 20;
@@ -154,26 +156,23 @@ fn uv_address(name: &str, address: &str) -> String {
     url.into()
 }
 
-/// Adds the credentials that `.netrc` has for the host of `url`.
-pub fn add_netrc_credentials(url: &mut Url) {
+/// Like pip and uv, this goes on without an invalid file. The parser's error may quote a password.
+pub fn read_netrc() -> Netrc {
     let path = variable("NETRC").map(PathBuf::from).or_else(|| below("HOME", ".netrc"));
-    let text = path.and_then(|path| text_of(&path)).unwrap_or_default();
-    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let mut words = lines.flat_map(str::split_whitespace).map(|word| word.trim_matches('"'));
-    let mut entry = HashMap::new();
-    let mut is_host = false;
-    while let Some(word) = words.next() {
-        match word {
-            "machine" | "default" if is_host => break,
-            "machine" => is_host = words.next() == url.host_str(),
-            "login" | "password" => {
-                entry.extend(words.next().filter(|_| is_host).map(|it| (word, it)))
-            }
-            _ => {}
-        }
+    let path = path.unwrap_or_default();
+    text_of(&path).unwrap_or_default().parse().unwrap_or_else(|_| {
+        let path = path.display();
+        print_error("warning", &format!("`{path}` is no valid netrc file, so it is not used"));
+        Netrc::default()
+    })
+}
+
+/// Adds the credentials of the entry for the host of `url`, or else of the entry `fallback`.
+pub fn add_netrc_credentials(url: &mut Url, netrc: &Netrc, fallback: Option<&str>) {
+    let entry = url.host_str().into_iter().chain(fallback).find_map(|it| netrc.hosts.get(it));
+    if let Some(entry) = entry {
+        add_credentials(url, &entry.login, &entry.password);
     }
-    let part = |name| entry.get(name).copied().unwrap_or_default();
-    add_credentials(url, part("login"), part("password"));
 }
 
 /// Credentials in the URL have precedence. The setters fail only for a URL without a host.
