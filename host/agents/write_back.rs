@@ -74,7 +74,7 @@ impl Workspace {
             return Err(error).context("cannot flush the journal; call again");
         }
         notes.extend(self.complete(&mut plan, &contents)?);
-        notes.extend(self.note_on_access(&plan));
+        notes.extend(self.notes_on_access(&plan));
         // The sandbox accepts the call, and its output has no trace of it.
         if step.head.code.contains("chmod(") {
             notes.push("`chmod` has no effect on the user's files; ask the user for it".into());
@@ -176,16 +176,24 @@ impl Workspace {
         Ok(notes)
     }
 
-    fn note_on_access(&self, plan: &WritePlan) -> Option<String> {
+    fn notes_on_access(&self, plan: &WritePlan) -> impl Iterator<Item = String> {
         let holders = |it: &FileAccess| (it.user, it.group, it.acls.len());
-        let written = plan.changes.iter().filter(|(_, change)| change.after.is_some());
-        let changed = written.filter_map(|(path, change)| {
-            let wanted = holders(change.access.as_ref()?);
-            (holders(&self.access_of(path)?) != wanted).then(|| path.clone())
-        });
-        let paths = Vec::from_iter(changed);
-        let note = "others may have lost access, because the owner, group or ACL cannot be kept";
-        (!paths.is_empty()).then(|| format!("Tell the user: {note} for {}.", first_of(&paths)))
+        let (mut narrowed, mut stripped) = (Vec::new(), Vec::new());
+        for (path, change) in plan.changes.iter().filter(|(_, change)| change.after.is_some()) {
+            let Some(wanted) = &change.access else { continue };
+            let Some(found) = self.access_of(path) else { continue };
+            if holders(&found) != holders(wanted) {
+                narrowed.push(path.clone());
+            }
+            if wanted.has_user_attributes && !found.has_user_attributes {
+                stripped.push(path.clone());
+            }
+        }
+        let access = "others may have lost access, because the owner, group or ACL cannot be kept";
+        [(narrowed, access), (stripped, "extended attributes, such as tags, are not kept")]
+            .into_iter()
+            .filter(|(paths, _)| !paths.is_empty())
+            .map(|(paths, note)| format!("Tell the user: {note} for {}.", first_of(&paths)))
     }
 
     fn notes_on(&self, plan: &WritePlan, number: u64, contents: &NewContents<'_>) -> Vec<String> {

@@ -5,7 +5,7 @@ use std::fs::{File, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 
-use rustix::fs::{XattrFlags, fgetxattr, fremovexattr, fsetxattr};
+use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,9 @@ pub struct FileAccess {
     pub group: u32,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub acls: BTreeMap<String, Vec<u8>>,
+    /// Set if it has extended attributes `user.*`, which a new content does not get.
+    #[serde(skip)]
+    pub has_user_attributes: bool,
 }
 
 impl FileAccess {
@@ -43,7 +46,16 @@ impl FileAccess {
                 bytes => drop(acls.insert(name.to_owned(), value[..bytes?].to_vec())),
             }
         }
-        Ok(Self { mode: found.mode() & 0o7777, user: found.uid(), group: found.gid(), acls })
+        let bytes = flistxattr(file, &mut value[..]).unwrap_or(0);
+        let mut names = value[..bytes].split(|byte| *byte == 0);
+        let has_user_attributes = names.any(|name| name.starts_with(b"user."));
+        Ok(Self {
+            mode: found.mode() & 0o7777,
+            user: found.uid(),
+            group: found.gid(),
+            acls,
+            has_user_attributes,
+        })
     }
 
     /// Returns the widest mode that gives nobody more without the ACL.
@@ -68,7 +80,8 @@ impl FileAccess {
     }
 
     /// Returns only the permissions that both have.
-    pub fn common_with(self, other: &Self) -> Self {
+    pub fn common_with(mut self, other: &Self) -> Self {
+        self.has_user_attributes |= other.has_user_attributes;
         if self.acls == other.acls {
             return Self { mode: self.mode & other.mode, ..self };
         }

@@ -365,6 +365,19 @@ fn a_file_keeps_its_acl_and_gets_no_other() {
 }
 
 #[test]
+fn an_extended_attribute_is_kept_or_named() {
+    for (script, to) in [("echo 1 >a", "a"), ("mv a new", "new"), ("echo 1 >b", "a")] {
+        let top = generate(0);
+        let flags = rustix::fs::XattrFlags::empty();
+        rustix::fs::setxattr(top.path().join("a"), "user.tag", b"x", flags).unwrap();
+        let step = SimulatedStep::run(top.path(), |it| shell(it, script)).unwrap();
+        let notes = step.write(&step.output()).unwrap().concat();
+        let kept = rustix::fs::getxattr(top.path().join(to), "user.tag", &mut [0_u8; 1]);
+        assert_eq!(notes.contains("extended attributes"), kept.is_err(), "{script}");
+    }
+}
+
+#[test]
 fn an_edited_move_over_a_file_has_the_permissions_of_both() {
     // The output of this move equals that of an edit of `b`, so `b` gains no permission.
     let top = generate(0);
