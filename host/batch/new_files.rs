@@ -52,6 +52,8 @@ pub struct NewFiles {
     remedy: &'static str,
     /// Time of the entries in the archives, in seconds since 1970.
     time_s: u64,
+    /// The widest mode of a file.
+    mode_max: u32,
 }
 
 /// Content of a new file or directory.
@@ -92,6 +94,7 @@ impl NewFiles {
             kind: None,
             remedy,
             time_s: UNSET_S,
+            mode_max: 0o777,
         }
     }
 
@@ -99,6 +102,15 @@ impl NewFiles {
     #[must_use]
     pub fn with_time(mut self, time_s: u64) -> Self {
         self.time_s = time_s;
+        self
+    }
+
+    /// Closes each file to other users, whatever the umask and the file that it replaces.
+    #[must_use]
+    pub fn private_if(mut self, is_private: bool) -> Self {
+        if is_private {
+            self.mode_max = 0o700;
+        }
         self
     }
 
@@ -142,7 +154,9 @@ impl NewFiles {
         // If this fails, a later command does not replace the file.
         let _ = self.made.add(&Digest::of(bytes));
         let written = match content {
-            NewContent::File(_) => write_file(path, bytes, former.as_ref()).map_err(Into::into),
+            NewContent::File(_) => {
+                write_file(path, bytes, former.as_ref(), self.mode_max).map_err(Into::into)
+            }
             NewContent::Tree(_) => tree::unpack(bytes, path),
         };
         written.with_context(context)?;
@@ -163,7 +177,7 @@ impl NewFiles {
         ensure!(!is_stream(path), "cannot write `{shown}`: it is a pipe or a device; {remedy}");
         let directory = directory_of(path);
         fs::create_dir_all(directory)
-            .and_then(|()| temporary().tempfile_in(directory))
+            .and_then(|()| temporary(self.mode_max).tempfile_in(directory))
             .with_context(|| format!("cannot write `{shown}`"))
     }
 
@@ -175,7 +189,7 @@ impl NewFiles {
         let _ = self.made.add(digest);
         match occupant {
             Occupant::Nothing => private_file::persist_new(file, path),
-            _ => replace(file, path),
+            _ => replace(file, path, self.mode_max),
         }
         .with_context(context)?;
         self.used.borrow_mut().add(path);
@@ -352,15 +366,20 @@ fn directory_of(path: &Path) -> &Path {
 }
 
 /// Returns the builder for unfinished files.
-fn temporary() -> tempfile::Builder<'static, 'static> {
+fn temporary(mode_max: u32) -> tempfile::Builder<'static, 'static> {
     let mut builder = tempfile::Builder::new();
-    builder.prefix(TEMPORARY).permissions(Permissions::from_mode(0o666));
+    builder.prefix(TEMPORARY).permissions(Permissions::from_mode(0o666 & mode_max));
     builder
 }
 
 /// Writes a file in the place of `former`.
-fn write_file(path: &Path, bytes: &[u8], former: Option<&Metadata>) -> io::Result<()> {
-    let mut builder = temporary();
+fn write_file(
+    path: &Path,
+    bytes: &[u8],
+    former: Option<&Metadata>,
+    mode_max: u32,
+) -> io::Result<()> {
+    let mut builder = temporary(mode_max);
     let mut file: NamedTempFile = builder.tempfile_in(directory_of(path))?;
     file.write_all(bytes)?;
     // A file cannot take the name of a directory. The old one is deleted at the end.
@@ -375,16 +394,16 @@ fn write_file(path: &Path, bytes: &[u8], former: Option<&Metadata>) -> io::Resul
         }
         Some(_) => {}
     }
-    replace(file, path)
+    replace(file, path, mode_max)
 }
 
 /// Moves a file to `path`, with the mode of the file there, which may be private.
-fn replace(file: NamedTempFile, path: &Path) -> io::Result<()> {
+fn replace(file: NamedTempFile, path: &Path, mode_max: u32) -> io::Result<()> {
     if let Ok(former) = path.metadata()
         && former.is_file()
     {
         // This fails on a drive without modes.
-        let _ = file.as_file().set_permissions(Permissions::from_mode(former.mode() & 0o777));
+        let _ = file.as_file().set_permissions(Permissions::from_mode(former.mode() & mode_max));
     }
     file.persist(path)?;
     Ok(())

@@ -41,6 +41,8 @@ pub struct DisclosedFiles {
     pub listing: String,
     /// The ignored and the private files of each session, for `--json`.
     pub sensitive: Vec<Value>,
+    /// Set if other users cannot read a file of a session.
+    pub is_private: bool,
 }
 
 impl Disclosure {
@@ -50,7 +52,9 @@ impl Disclosure {
         for directory in sessions_in(contents) {
             self.name_files(&directory, contents)?;
             if !self.is_from_pack {
-                disclosed.sensitive.extend(self.warn_of_sensitive_files(&directory)?);
+                let files = SensitiveFiles::of_session(&Path::new(".").join(&directory))?;
+                disclosed.is_private |= !files.private.is_empty();
+                disclosed.sensitive.extend(self.warn_of_sensitive_files(&directory, &files));
             }
         }
         if !self.has_chosen_hidden {
@@ -90,10 +94,9 @@ impl Disclosure {
         Ok(())
     }
 
-    fn warn_of_sensitive_files(&self, directory: &Path) -> anyhow::Result<Option<Value>> {
-        let files = SensitiveFiles::of_session(&Path::new(".").join(directory))?;
+    fn warn_of_sensitive_files(&self, directory: &Path, files: &SensitiveFiles) -> Option<Value> {
         if files.is_empty() {
-            return Ok(None);
+            return None;
         }
         let (noun, session) = (self.noun, directory.to_string_lossy());
         let warning = format!(
@@ -105,7 +108,7 @@ impl Disclosure {
         print_error("warning", &warning);
         let ignored = Vec::from_iter(files.ignored.keys());
         let private = Vec::from_iter(files.private.keys());
-        Ok(Some(json!({ "session": session, "ignored": ignored, "private": private })))
+        Some(json!({ "session": session, "ignored": ignored, "private": private }))
     }
 
     /// Up to 0.5.0, `run` made proofs of files such as `.git/config` unasked.

@@ -86,6 +86,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         is_from_pack: false,
     };
     let disclosed = disclosure.review(&mut contents).with_context(context)?;
+    let new_files = new_files.private_if(disclosed.is_private);
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;
@@ -98,7 +99,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
 fn list(
     contents: &PackContents,
     out: &Path,
-    DisclosedFiles { listing, sensitive }: DisclosedFiles,
+    DisclosedFiles { listing, sensitive, .. }: DisclosedFiles,
     json: bool,
 ) -> anyhow::Result<ExitStatus> {
     let (file, bytes) = (out.to_string_lossy(), out.metadata()?.len());

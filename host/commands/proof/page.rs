@@ -9,7 +9,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::disclosure::{Disclosure, EnvironmentArgs, files_of};
+use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs, files_of};
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
@@ -67,6 +67,7 @@ struct CollectedPage {
     title: String,
     html: String,
     listing: String,
+    is_private: bool,
 }
 
 pub const PAGE_EXAMPLES: &str = "\
@@ -98,11 +99,11 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     }
     read_each(&args.file, None, session, check_result)?;
     let mut read = [&args.assets[..], std::slice::from_ref(&args.file)].concat();
-    let CollectedPage { title, html, listing } = collect(args, session, &mut read)?;
+    let CollectedPage { title, html, listing, is_private } = collect(args, session, &mut read)?;
     let files = embedded_files(&html);
     let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
     let remedy = "name another file for the page; the input goes after --input";
-    let new_files = NewFiles::new(session.made_files(), read, remedy);
+    let new_files = NewFiles::new(session.made_files(), read, remedy).private_if(is_private);
     let new_files = new_files.replace_only("a page that this node has made", move |there| {
         let is_own_page = there.is_made && PathKind::of(there.path) == PathKind::Page;
         is_own_page || embeds_only(there.path, &files)
@@ -165,8 +166,8 @@ fn collect_shown(
     title: String,
     disclosure: &Disclosure,
 ) -> anyhow::Result<CollectedPage> {
-    let note = "the page has the code, its output and images, the names of the files, and \
-        the start of each written or moved one; it cannot be rerun";
+    let note = "the page has the code, its output and images, and may have the names of \
+        the files, and the start of each written or moved one; it cannot be rerun";
     print_error("note", &note);
     let html = shown_page(journal, &title)?;
     let line = |path: &String| format!("  start of  {}\n", printable(path));
@@ -179,7 +180,8 @@ fn collect_shown(
         );
         print_error("warning", &warning);
     }
-    Ok(CollectedPage { title, html, listing })
+    let is_private = !disclosure.is_from_pack && !sensitive.private.is_empty();
+    Ok(CollectedPage { title, html, listing, is_private })
 }
 
 /// Collects what a buyer needs. Says what is missing, because the page then checks less.
@@ -205,8 +207,8 @@ fn collect(
     let mut finish = |mut contents: PackContents, packed: Packed| {
         read.extend(files_of(&contents).map(Path::to_owned));
         contents.missing.iter().for_each(|why| note_missing(why));
-        let listing = disclosure.review(&mut contents)?.listing;
-        Ok(CollectedPage { html: packed.page(), title: packed.title, listing })
+        let DisclosedFiles { listing, is_private, .. } = disclosure.review(&mut contents)?;
+        Ok(CollectedPage { html: packed.page(), title: packed.title, listing, is_private })
     };
     if let Some(journal) = Journal::of(&held.proof) {
         ensure!(
