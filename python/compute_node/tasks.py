@@ -44,6 +44,8 @@ class Run:
     cost: str | None = None
     """The charges of a task so far, as a decimal; None if it is free."""
     file_name: str | None = None
+    mark: str | None = None
+    """`failed` or `refused` for a cell of an agent, and `withdrawn` after an expulsion."""
 
     @classmethod
     def from_json(cls, record: dict[str, Any]) -> Run:
