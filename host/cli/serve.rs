@@ -168,7 +168,7 @@ fn coordinator_parts(
         price_max: config.cluster.price_max,
         wages: MemberWages {
             price_unit: config.cluster.price_unit,
-            quorum: config.cluster.quorum.map_or(1, u8::from),
+            quorum: config.cluster.quorum.map_or(1, u8::from).into(),
             market: runner.market().cloned(),
         },
         on_ask: Box::new(move |owner, price| {

@@ -2,23 +2,24 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
 
 use compute_market::{Market, Money, UnitPrice};
 
-use crate::job::OwnerName;
+use crate::job::{OwnerName, Tenant};
 use crate::runner::{Earnings, Pay};
 
 pub struct MemberWages {
     /// The setting `cluster.price_unit`.
     pub price_unit: UnitPrice,
-    /// The number of members that earn for one run, by default.
-    pub quorum: u8,
+    /// The most members that earn for one run: by default, or because a buyer has asked for them.
+    pub quorum: AtomicU8,
     pub market: Option<Arc<Market>>,
 }
 
 impl Default for MemberWages {
     fn default() -> Self {
-        Self { price_unit: UnitPrice::ONE, quorum: 1, market: None }
+        Self { price_unit: UnitPrice::ONE, quorum: 1.into(), market: None }
     }
 }
 
@@ -36,15 +37,24 @@ impl MemberWages {
         all.filter_map(|(owner, earned)| Some((owner.parse().ok()?, earned.amount))).collect()
     }
 
+    /// Returns whether this is the largest quorum that a buyer has got so far.
+    pub(crate) fn note_quorum(&self, tenant: &Tenant, quorum: u8) -> bool {
+        self.market.as_ref().is_some_and(|market| market.account_of(tenant).is_some())
+            && self.quorum.fetch_max(quorum, Ordering::Relaxed) < quorum
+    }
+
     /// Returns a warning if gas costs more at this price than some lane charges for it.
     pub(crate) fn loss(&self, owner: &OwnerName, price: u64) -> Option<String> {
         let list = self.market.as_ref()?.price_list()?;
         let (earned, lane) = list.rates().map(|(lane, rates)| (rates.gas.money(), lane)).min()?;
-        let cost = self.price_unit.of(price.saturating_mul(self.quorum.into()), 1);
+        let quorum = self.quorum.load(Ordering::Relaxed);
+        let how = if quorum > 1 { format!(" in a quorum of {quorum}") } else { String::new() };
+        let cost = self.price_unit.of(price.saturating_mul(quorum.into()), 1);
         (cost > earned).then(|| {
             format!(
-                "at the price of `{owner}`, 10^9 gas cost {cost} {}, and the lane `{lane}` earns \
-                {earned}; lower `cluster.price_unit` or `cluster.price_max`, or raise the prices",
+                "at the price of `{owner}`, 10^9 gas cost {cost} {}{how}, and the lane `{lane}` \
+                earns {earned}; lower `cluster.price_unit` or `cluster.price_max`, or raise the \
+                prices",
                 list.unit
             )
         })

@@ -88,6 +88,10 @@ impl Coordinator {
             if !is_believed {
                 results = self.judge(&contents, results).await;
             } else if results.len() >= usize::from(count.get()) {
+                if self.wages.note_quorum(&contents.request.options.tenant, count.get()) {
+                    let losses = block_in_place(|| self.status().warnings);
+                    losses.iter().for_each(|loss| tracing::warn!("{loss}"));
+                }
                 return self.agreed(results);
             }
         }
