@@ -4,6 +4,7 @@
 //! gas limit. A result is released only if the hold covers its whole charge.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use compute_base::digest::Digest;
 use compute_base::storage::StorageError;
@@ -24,7 +25,7 @@ pub struct Bill {
     rates: Rates,
     input_bytes: u64,
     /// Whether the buyer wants a new run even if the result is known.
-    is_rerun: bool,
+    is_rerun: AtomicBool,
     /// Locked only while the ledger is.
     state: Mutex<BillState>,
 }
@@ -46,7 +47,7 @@ impl Bill {
         let (lane, input_bytes) = (lane.to_owned(), job.input.bytes);
         let is_prepaid = order.totals.lock().is_repeat;
         let state = Mutex::new(BillState { is_prepaid, ..BillState::default() });
-        let bill = Self { order, lane, rates, input_bytes, is_rerun, state };
+        let bill = Self { order, lane, rates, input_bytes, is_rerun: is_rerun.into(), state };
         let Order { market, totals, .. } = &*bill.order;
         market.ledger.check()?;
         totals.lock().has_run = true;
@@ -65,6 +66,11 @@ impl Bill {
         let state = self.state.lock();
         let budget = self.order.budget(&books, state.held);
         if state.is_prepaid { u64::MAX } else { self.rates.gas_within(budget, self.input_bytes) }
+    }
+
+    /// Notes that the buyer's policy needs a new run of a known job.
+    pub fn require_rerun(&self) {
+        self.is_rerun.store(true, Ordering::Relaxed);
     }
 
     pub fn charges_timeouts(&self) -> bool {
@@ -178,7 +184,7 @@ impl Bill {
         let paid = run.claim.filter(|claim| books.paid(&self.order.account, claim).is_some());
         match (paid, &self.order.id) {
             (Some(claim), Some(id)) if books.paid_by_order(id, &claim).is_some() => None,
-            (Some(_), _) if self.is_rerun => Some((EntryKind::Rerun, full)),
+            (Some(_), _) if self.is_rerun.load(Ordering::Relaxed) => Some((EntryKind::Rerun, full)),
             (Some(_), _) => Some((EntryKind::Repeat, self.rates.repeat(run.bytes))),
             (None, _) => Some((EntryKind::Charge, full)),
         }

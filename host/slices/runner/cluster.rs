@@ -188,6 +188,9 @@ impl ClusterStep {
         let file_name = run.request.slice.file_name();
         // This node cannot take over the run of a quorum.
         let is_single = run.request.options.policy.placement == Placement::Anywhere;
+        if let Some(bill) = bill.filter(|_| !is_single && known.is_some()) {
+            bill.require_rerun();
+        }
         let answer = match bill.map(Bill::gas_allowed) {
             Some(gas) if is_single && gas < run.job.limits.gas => cluster.run_within(run, gas),
             _ => cluster.run(run),
