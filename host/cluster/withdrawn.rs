@@ -8,9 +8,7 @@ use compute_interface::table::ListWriter;
 use compute_interface::terminal::{ExitStatus, print_error};
 use serde_json::json;
 
-use crate::base::private_file;
 use crate::job::OwnerName;
-use crate::proof::{JSON_BYTES_MAX, SliceProof};
 use crate::runner::WithdrawnResult;
 
 pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<ExitStatus> {
@@ -23,9 +21,9 @@ pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<
     let headings = &[Text("owner"), Text("buyer"), Text("slice id"), Text("evidence")];
     let mut table = ListWriter::new(json, headings);
     let mut status = ExitStatus::Done;
-    for WithdrawnResult { owner, token, file } in &results {
+    for result @ WithdrawnResult { owner, token, file } in &results {
         let evidence = file.to_string_lossy();
-        let proof = match read_proof(file) {
+        let proof = match result.proof() {
             Ok(proof) => proof,
             Err(error) => {
                 print_error("error", &format_args!("cannot read `{evidence}`: {error}"));
@@ -42,8 +40,4 @@ pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<
         table.add(&object, &cells.join("  "), cells.into())?;
     }
     Ok(table.finish()?.max(status))
-}
-
-fn read_proof(file: &Path) -> anyhow::Result<SliceProof> {
-    Ok(SliceProof::read(&private_file::read(file, JSON_BYTES_MAX as u64)?)?)
 }

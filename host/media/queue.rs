@@ -11,6 +11,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{StorageError, if_exists};
 use compute_interface::client::NodeClient;
+use compute_proof::SliceProof;
 use compute_sandbox::Priority;
 use compute_slices::batch::BatchRunner;
 use compute_slices::defaults::RunDefaults;
@@ -112,6 +113,10 @@ impl PartsWork for VideoWork {
         let mut proof = VideoProof::read(path).ok()?;
         let jobs = proof.jobs.iter_mut().chain([&mut proof.split, &mut proof.last]);
         runner.sign_for_members(jobs).then(|| proof.to_bytes().ok())?
+    }
+
+    fn job_proofs(path: &Path) -> anyhow::Result<Vec<SliceProof>> {
+        Ok(VideoProof::read(path)?.proofs().cloned().collect())
     }
 
     fn workload(_: &String) -> Workload {

@@ -16,6 +16,7 @@ mod billing;
 mod observation;
 mod proof_store;
 mod signed_proofs;
+mod evidence;
 mod withdrawal;
 mod proof_writer;
 mod cluster;
@@ -48,6 +49,8 @@ pub use self::cluster::{
 };
 use self::cluster::{ClusterStep, DispatchThreads};
 pub use self::earnings::{Earnings, Pay};
+#[doc(hidden)]
+pub use self::evidence::{RecordedResult, TenantEvidence, WithdrawnResult};
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 #[doc(hidden)]
@@ -61,11 +64,11 @@ pub use self::streaming_run::{RunPart, StreamingRun};
 use self::threads::SliceThreads;
 pub use self::threads::ThreadsError;
 #[doc(hidden)]
-pub use self::withdrawal::{StoredResults, WithdrawnResult};
+pub use self::withdrawal::StoredResults;
 use crate::base::process::cores;
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::{Digest, HashThreads};
-use crate::job::{RunRequest, SliceId, Tenant};
+use crate::job::{Placement, RunRequest, SliceId, Tenant};
 use crate::key::{Keyring, PublicKey, Signer, random_key};
 use crate::modules::Modules;
 use crate::proof::{Agreement, Certificate, SliceProof};
@@ -359,7 +362,12 @@ impl WorkloadRunner {
         paid: &RunResult,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
-        let answer = self.run_observed(request.clone().without_reuse(), progress, None).await?;
+        let mut again = request.clone().without_reuse();
+        if self.market().is_some_and(|it| it.account_of(&request.options.tenant).is_some()) {
+            // Members would earn for gas that the buyer does not pay again.
+            again.options.policy.placement = Placement::Here;
+        }
+        let answer = self.run_observed(again, progress, None).await?;
         if answer.result.job == paid.job && answer.result.claim() != paid.claim() {
             // The paid result was false, and a dispute refunds it. The true one needs its charge.
             self.run_watched(request, progress).await?;

@@ -21,6 +21,7 @@ pub use self::operations::{
 use self::position::NotAPosition;
 pub use self::position::RunPosition;
 use self::queues::ListedTask;
+pub(crate) use self::queues::withdrawn_output;
 pub use self::queues::{AnyQueue, ListedEnd, ListedKind, TaskFile};
 pub use self::summary::{RunState, RunSummary};
 use crate::digest::Digest;
@@ -106,7 +107,9 @@ impl NodeRuns {
     fn show_exactly(&self, tenant: &Tenant, id: &str) -> Result<Option<ShownRun>, RunsError> {
         if let Some(ListedTask { summary, run, log, .. }) = self.task(tenant, id)? {
             let run = run.map(|run| self.run(tenant, &run, summary.task.clone())).transpose()?;
-            return Ok(run.flatten().or(Some(ShownRun { summary, log })));
+            // A new run may have replaced a withdrawn one.
+            let is_own = |run: &ShownRun| summary.mark.is_none() || run.summary.mark.is_some();
+            return Ok(run.flatten().filter(is_own).or(Some(ShownRun { summary, log })));
         }
         let Ok(id) = id.parse() else { return Ok(None) };
         let task = self.slices.store().task_of_run(tenant, &id);

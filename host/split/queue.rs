@@ -24,7 +24,7 @@ use compute_base::digest::{Digest, Hasher};
 use compute_base::private_file;
 use compute_base::storage::{StorageError, if_exists};
 use compute_interface::metrics::register_gauge;
-use compute_proof::Blob;
+use compute_proof::{Blob, SliceProof};
 use compute_sandbox::Priority;
 use compute_sandbox::limits::Limits;
 use compute_slices::job::{JobSpec, LimitsChoice, Policy, Reuse, RunOptions, Workload, built_in};
@@ -113,6 +113,11 @@ impl PartsWork for SplitWork {
         let mut proof = SplitProof::read(path).ok()?;
         let jobs = proof.parts.iter_mut().chain(&mut proof.reduce);
         runner.sign_for_members(jobs).then(|| proof.to_bytes().ok())?
+    }
+
+    fn job_proofs(path: &Path) -> anyhow::Result<Vec<SliceProof>> {
+        let proof = SplitProof::read(path)?;
+        Ok(proof.parts.into_iter().chain(proof.reduce).collect())
     }
 
     fn workload(stored: &StoredSplit) -> Workload {

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use compute_host::proof::SliceProof;
+
 use crate::fake::FakeMember;
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
 use crate::support::fixtures::{COPY, ENDLESS};
@@ -19,6 +21,24 @@ fn succeeds(here: &Workplace, line: &str) -> Ran {
     let ran = here.run(line);
     assert_eq!(ran.code, 0, "{ran:?}");
     ran
+}
+
+fn seller_of_copies(server: &NatsServer, members: usize) -> Seller {
+    let seller = Seller::started_by(|here| {
+        here.file("copy.wat", COPY);
+        succeeds(here, "module add copy.wat --name copy");
+        add_to_config(here, "[cluster]\naudit_one_in = 0");
+        serve(here, &server.url())
+    });
+    wait_for_members(&seller.node, members);
+    seller.deposit("10", "first");
+    seller
+}
+
+fn restarted(seller: Seller, server: &NatsServer) -> Seller {
+    let here = seller.node.here.clone();
+    assert_eq!(seller.node.stop(), 0);
+    Seller { node: serve(&here, &server.url()), ..seller }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -131,14 +151,7 @@ async fn a_result_that_replaces_a_false_one_is_in_the_bill() {
     let Some(server) = NatsServer::start() else { return };
     let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
     tokio::task::block_in_place(|| {
-        let mut seller = Seller::started_by(|here| {
-            here.file("copy.wat", COPY);
-            succeeds(here, "module add copy.wat --name copy");
-            add_to_config(here, "[cluster]\naudit_one_in = 0");
-            serve(here, &server.url())
-        });
-        wait_for_members(&seller.node, 1);
-        seller.deposit("10", "first");
+        let mut seller = seller_of_copies(&server, 1);
         let accept = [("accept", "application/octet-stream")];
         assert_eq!(seller.send("POST /v1/slices?module=copy", &accept, "a").text(), "?");
         // After a restart, the node runs the job again for its output. It now has no referee.
@@ -150,4 +163,88 @@ async fn a_result_that_replaces_a_false_one_is_in_the_bill() {
         assert_eq!(here.run("cluster withdrawn --json").json().len(), 1);
     });
     lies.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_task_gives_its_proof_but_no_output() {
+    let Some(server) = NatsServer::start() else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        let seller = seller_of_copies(&server, 1);
+        let get = |from: &Seller, path: &str| from.send(&format!("GET /v1/runs/{path}"), &[], "");
+        let submit = |order: &str, input| {
+            let task = seller.send(order, &[("prefer", "respond-async")], input).json();
+            let task = task["task"].as_str().unwrap().to_owned();
+            wait_until("its end", || get(&seller, &task).json()["state"] == "done");
+            task
+        };
+        let [run, split] =
+            ["POST /v1/slices?module=copy", "POST /v1/splits?module=copy&split_bytes=1500"];
+        let tasks = [submit(run, "a"), submit(split, "b\n")];
+        let proof_of = |seller: &Seller, task| get(seller, &format!("{task}/proof")).body;
+        let sold = tasks.each_ref().map(|task| proof_of(&seller, task));
+        let check = |seller: &Seller| {
+            for (task, sold) in tasks.iter().zip(&sold) {
+                assert_eq!(get(seller, task).json()["mark"], "withdrawn");
+                assert_eq!(get(seller, &format!("{task}/output")).status(), 410);
+                assert_eq!(get(seller, &format!("{task}/output?withdrawn=true")).text(), "?");
+                assert!(proof_of(seller, task) == *sold);
+            }
+        };
+        let proof = SliceProof::read(&sold[0]).unwrap();
+        let by_id = format!("{}/output", proof.slice_id());
+        succeeds(&seller.node.here, "cluster expel mallory");
+        check(&seller);
+        assert_eq!(get(&seller, &by_id).status(), 410);
+
+        assert_eq!(seller.send(run, &[], "a").status(), 200);
+        assert_eq!(get(&seller, &by_id).text(), "a");
+        assert_eq!(get(&seller, &format!("{}/output", submit(split, "b\n"))).text(), "b\n");
+        let seller = restarted(seller, &server);
+        check(&seller);
+        assert_eq!(get(&seller, &by_id).status(), 410, "only the false output is on disk");
+        let status = seller.send(&format!("GET /v1/slices/{}", tasks[0]), &[], "").json();
+        assert_eq!(status["proof"], format!("/v1/runs/{}/proof", tasks[0]));
+        assert_eq!(seller.dispute(&proof, "a").json()["verdict"], "refuted");
+    });
+    lies.abort();
+}
+
+#[test]
+fn a_stored_result_earns_again_only_as_a_rerun() {
+    let Some(server) = NatsServer::start() else { return };
+    let _members = ["anna", "bob"].map(|owner| Member::at_price(owner, &server, "1"));
+    let seller = seller_of_copies(&server, 2);
+    let buy = |seller: &Seller, policy: &str| {
+        let order = format!("POST /v1/slices?module=copy{policy}");
+        assert_eq!(seller.send(&order, &[("accept", "application/octet-stream")], "a").text(), "a");
+    };
+    buy(&seller, "");
+    assert!(!seller.node.has_logged("10^9 gas cost"));
+    buy(&seller, "&quorum=2");
+    wait_until("the warning", || seller.node.has_logged("in a quorum of 2"));
+    let earned = seller.balances()["owner:anna"];
+
+    let seller = restarted(seller, &server);
+    wait_for_members(&seller.node, 2);
+    (0..2).for_each(|_| buy(&seller, "&quorum=2"));
+    assert_eq!(seller.kinds(), ["deposit", "charge", "rerun", "repeat", "repeat"]);
+    assert_eq!(seller.balances()["owner:anna"], earned);
+}
+
+#[test]
+fn another_run_confirms_a_withdrawn_result() {
+    let Some(server) = NatsServer::start() else { return };
+    let _members = ["anna", "bob"].map(|owner| Member::of(owner, &server));
+    let seller = seller_of_copies(&server, 2);
+    let run = |policy| seller.proof_for(&seller.bearer, &format!("module=copy&{policy}"), "a");
+    let output = format!("GET /v1/runs/{}/output", run("owners=anna").slice_id());
+    succeeds(&seller.node.here, "cluster expel anna");
+    seller.node.here.file("node-data/state/withdrawn/notes.txt", "");
+    assert_eq!(seller.send(&output, &[], "").status(), 410);
+    run("owners=bob");
+    assert_eq!(seller.send(&output, &[], "").text(), "a");
+    run("here=true&no_cache=true");
+    succeeds(&seller.node.here, "cluster expel bob");
+    assert_eq!(seller.send(&output, &[], "").text(), "a");
 }

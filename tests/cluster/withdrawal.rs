@@ -42,7 +42,7 @@ async fn each_way_to_an_expulsion_withdraws_unchecked_results() {
             let node = serve(&here, &server.url());
             wait_for_members(&node, 2);
             assert!(["one", "two"].iter().all(|slice| !is_true(&node, slice, "owners=mallory")));
-            assert!(is_true(&node, "true", "owners=anna"));
+            assert!(["true", "other"].iter().all(|slice| is_true(&node, slice, "owners=anna")));
             assert!(is_true(&node, "audited", "owners=anna&audit_one_in=1"));
             let node = expel(node, &server.url());
             let expelled = status(&node)["expelled"].clone();

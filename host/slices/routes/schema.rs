@@ -141,6 +141,7 @@ pub struct TaskBody {
     #[schema(nullable = false)]
     pub attempts: Option<u32>,
     /// `waiting`: present if the task waits for a deposit, and says how much it needs.
+    /// `done`: present if its result is withdrawn.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use compute_layout::Verdict;
 use tokio::runtime::Handle;
 
-use super::withdrawal::MemberResult;
+use super::evidence::MemberResult;
 use super::{ClusterRun, RunError, RunProgress, RunResult, RunnerCore};
 use crate::job::{RunRequest, SliceId};
 

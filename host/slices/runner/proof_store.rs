@@ -286,7 +286,18 @@ impl ProofStore {
         proofs: &[SliceProof],
         mark: RunMark,
     ) -> Result<(), StorageError> {
-        self.table()?.mark(tenant, proofs, mark)
+        self.edit_notes(tenant, proofs, |note| {
+            note.mark = note.mark.filter(|it| *it == RunMark::Withdrawn).or(Some(mark));
+        })
+    }
+
+    pub(super) fn edit_notes(
+        &self,
+        tenant: &Tenant,
+        proofs: &[SliceProof],
+        edit: impl Fn(&mut RunNote),
+    ) -> Result<(), StorageError> {
+        self.table()?.edit_notes(tenant, proofs, edit)
     }
 
     pub(crate) fn count(&self, tenant: &Tenant) -> Result<usize, StorageError> {

@@ -79,7 +79,7 @@ impl PendingReply {
             return self.send(Err(error.into()));
         }
         let writer = self.core.writer.clone();
-        writer.add(FinishedRun { reply: self, result, is_known: known.is_some() });
+        writer.add(FinishedRun { reply: self, result, known: known.map(|it| it.result) });
     }
 }
 
@@ -133,18 +133,18 @@ impl FinishedResult {
 struct FinishedRun {
     reply: PendingReply,
     result: FinishedResult,
-    /// Whether there already is a proof of this claim.
-    is_known: bool,
+    /// An earlier result with this claim.
+    known: Option<Arc<RunResult>>,
 }
 
 impl FinishedRun {
     /// Returns whether the stored proofs stay. A repeated run replaces them only to add an
     /// agreement, or the first proof of a member.
     fn is_stored(&self) -> bool {
-        let FinishedResult::Cluster(result) = &self.result else { return self.is_known };
+        let FinishedResult::Cluster(result) = &self.result else { return self.known.is_some() };
         let (tenant, id) = self.reply.leader.key();
         let stored = || self.reply.core.stored(tenant, id).ok().flatten();
-        self.is_known
+        self.known.is_some()
             && result.agreement.is_none()
             && stored().is_some_and(|stored| stored.member_proof.is_some())
     }
@@ -254,7 +254,13 @@ fn finish(finished: Vec<FinishedRun>) {
     for (run, proof) in finished.into_iter().zip(proofs) {
         let is_stored = run.is_stored();
         replies.push((run.reply, is_stored));
-        signed.push(Arc::new(run.result.with_proof(proof)));
+        let mut result = run.result.with_proof(proof);
+        if let Some(known) = run.known {
+            result.agreement = result.agreement.or_else(|| known.agreement.clone());
+            // One of the two equal runs is the node's own.
+            result.is_audited |= known.member_proof.is_some() != result.member_proof.is_some();
+        }
+        signed.push(Arc::new(result));
     }
     let new: Vec<NewRecord<'_>> = replies
         .iter()
@@ -284,6 +290,10 @@ fn finish(finished: Vec<FinishedRun>) {
     let stored = earned.and_then(|()| match &core.store {
         Some(store) if !new.is_empty() => store.insert_records(&new),
         _ => Ok(()),
+    });
+    let stored = stored.and_then(|()| {
+        let tenants = replies.iter().map(|(reply, _)| &reply.leader.key().0);
+        tenants.zip(&signed).try_for_each(|(tenant, result)| core.confirm(tenant, result))
     });
     let stored = stored.map_err(Arc::new);
     drop(core);

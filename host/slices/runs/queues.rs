@@ -12,8 +12,9 @@ use super::summary::{RunState, RunSummary};
 use crate::digest::Digest;
 use crate::job::{LimitsChoice, SliceId, Tenant, Workload};
 use crate::queue::{Queue, RetryError, TaskId, TaskKind, TaskPhase, TaskStoreError};
-use crate::runner::WorkloadRunner;
+use crate::runner::{RecordedResult, RunMark, TenantEvidence, WorkloadRunner};
 use crate::sandbox::Outcome;
+use crate::storage::StorageError;
 use crate::tasks::{SliceKind, Task, TaskOutcome};
 
 /// A kind of task, as the list of runs shows it.
@@ -35,6 +36,14 @@ pub trait ListedKind: TaskKind {
     }
 
     fn end(outcome: &Self::Outcome) -> ListedEnd<'_>;
+
+    /// Returns whether the task has ended with a withdrawn result, or with such a part.
+    fn is_withdrawn(
+        &self,
+        id: &TaskId,
+        outcome: &Self::Outcome,
+        evidence: &TenantEvidence,
+    ) -> Result<bool, StorageError>;
 
     /// Opens a file of a task that has ended as [`ListedEnd::Files`].
     fn open(
@@ -70,6 +79,8 @@ pub enum ListedEnd<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskFile {
     Output,
+    /// The output, even if it is withdrawn. The dispute of a video needs it.
+    AnyOutput,
     Proof,
 }
 
@@ -136,6 +147,29 @@ pub trait AnyQueue: Send + Sync {
 
 type StoreFuture<T> = BoxFuture<'static, Result<T, TaskStoreError>>;
 
+impl<K: ListedKind> Queue<K> {
+    pub(crate) fn is_withdrawn(
+        &self,
+        tenant: &Tenant,
+        id: &TaskId,
+    ) -> Result<bool, TaskStoreError> {
+        let Some(evidence) = TenantEvidence::open(self.runner().store(), tenant)? else {
+            return Ok(false);
+        };
+        let outcome = self.kind().read(tenant, id)?.and_then(|known| known.ending);
+        Ok(outcome.map_or(Ok(false), |it| self.kind().is_withdrawn(id, &it, &evidence))?)
+    }
+}
+
+pub fn withdrawn_output() -> HttpProblem {
+    let reason = RunMark::Withdrawn.reason();
+    let detail = format!(
+        "the result is withdrawn: {reason}, without its `Idempotency-Key`. For a dispute, \
+        `/v1/runs/TASK/output?withdrawn=true` has the output of a task"
+    );
+    HttpProblem::new(410, "output_gone", detail)
+}
+
 impl<K: ListedKind> AnyQueue for Queue<K> {
     fn name(&self) -> &'static str {
         K::NAME
@@ -162,13 +196,16 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         let Some(status) = self.status(tenant, id)? else { return Ok(None) };
         let workload = K::workload(&status.known.task);
         let module = workload.digest();
+        // One damaged task must not fail a list. A request for its output gets the error.
+        let mark = self.is_withdrawn(tenant, id).unwrap_or(false).then_some(RunMark::Withdrawn);
         let summary = RunSummary {
             kind: K::NAME.to_owned(),
             task: Some(id.to_string()),
             module: self.runner().modules().name_of(&module, workload.name()),
             file_name: K::file_name(&status.known.task),
             token: tenant.token().map(str::to_owned),
-            reason: status.shortfall,
+            mark,
+            reason: status.shortfall.or(mark.map(|mark| mark.reason().to_owned())),
             cost: status.cost,
             input_bytes: status.known.input_bytes,
             started_unix_ms: status.known.accepted_ms,
@@ -191,6 +228,9 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         id: &TaskId,
         file: TaskFile,
     ) -> Result<Option<ImmutableContent>, HttpProblem> {
+        if file == TaskFile::Output && self.is_withdrawn(tenant, id)? {
+            return Err(withdrawn_output());
+        }
         let outcome = self.kind().read(tenant, id)?.and_then(|known| known.ending);
         outcome.and_then(|outcome| self.kind().open(self.runner(), id, &outcome, file)).transpose()
     }
@@ -270,6 +310,18 @@ impl ListedKind for SliceKind {
 
     fn file_name(task: &Task) -> Option<String> {
         task.file_name.clone()
+    }
+
+    fn is_withdrawn(
+        &self,
+        _: &TaskId,
+        outcome: &TaskOutcome,
+        evidence: &TenantEvidence,
+    ) -> Result<bool, StorageError> {
+        let &TaskOutcome::Done { ref slice_id, outcome, output } = outcome else {
+            return Ok(false);
+        };
+        evidence.has(RecordedResult { slice_id, outcome, output })
     }
 
     fn end(outcome: &TaskOutcome) -> ListedEnd<'_> {

@@ -24,14 +24,14 @@ use compute_interface::disk::of_storage;
 use compute_interface::negotiate::BYTES;
 use compute_interface::problem::HttpProblem;
 use compute_interface::response::{ContentLocation, ImmutableContent};
-use compute_proof::Blob;
+use compute_proof::{Blob, SliceProof};
 use compute_slices::batch::{BatchError, Failure};
 use compute_slices::job::{LimitsChoice, Slice, Workload};
 use compute_slices::queue::{
     ActiveTask, AttemptError, InfoOf, InputLimit, NewTask, Queue, QueueCapacity, QueueError,
     RetryError, TaskId, TaskKind, TaskStoreError,
 };
-use compute_slices::runner::WorkloadRunner;
+use compute_slices::runner::{RecordedResult, TenantEvidence, WorkloadRunner};
 use compute_slices::runs::{ListedEnd, ListedKind, TaskFile};
 
 /// Tasks that run at once: while one is in its last step, the parts of the next keep all cores
@@ -93,6 +93,9 @@ pub trait PartsWork: Send + Sync + 'static {
     fn signed_for_members(_path: &Path, _runner: &WorkloadRunner) -> Option<Vec<u8>> {
         None
     }
+
+    /// Returns the proofs of all jobs in a stored proof.
+    fn job_proofs(path: &Path) -> anyhow::Result<Vec<SliceProof>>;
 
     /// Runs a task, and makes its files durable.
     fn run(
@@ -326,6 +329,19 @@ impl<W: PartsWork> ListedKind for PartsKind<W> {
         W::workload(&task.request)
     }
 
+    fn is_withdrawn(
+        &self,
+        id: &TaskId,
+        outcome: &PartsOutcome,
+        evidence: &TenantEvidence,
+    ) -> Result<bool, StorageError> {
+        let PartsOutcome::Done(_) = outcome else { return Ok(false) };
+        let path = self.store.files(id).proof();
+        let proofs =
+            W::job_proofs(&path).map_err(io::Error::other).map_err(StorageError::at(&path))?;
+        proofs.iter().try_fold(false, |has, it| Ok(has || evidence.has(RecordedResult::of(it))?))
+    }
+
     fn end(outcome: &PartsOutcome) -> ListedEnd<'_> {
         match outcome {
             PartsOutcome::Done(PartsResult { output, notes, .. }) => {
@@ -345,7 +361,9 @@ impl<W: PartsWork> ListedKind for PartsKind<W> {
         let PartsOutcome::Done(result) = outcome else { return None };
         let files = self.store.files(id);
         Some(match which {
-            TaskFile::Output => open_content::<W>(&files.output(), result.output),
+            TaskFile::Output | TaskFile::AnyOutput => {
+                open_content::<W>(&files.output(), result.output)
+            }
             TaskFile::Proof => match W::signed_for_members(&files.proof(), runner) {
                 Some(proof) => Ok(ImmutableContent {
                     media_type: BYTES,

@@ -33,7 +33,7 @@ pub fn read(video: &VideoProof, files: HeldFiles) -> anyhow::Result<Evidence> {
     }
     if files.outputs.is_empty() {
         let why = "the converted video is needed too: put it beside its proof, with the same name \
-            without `.proof`, or name it by --output";
+            without `.proof`, or name it by --output of `node verify`";
         evidence.links.push(CheckedPart::new(PartRole::Output, PartStatus::Unverifiable, why));
     }
 

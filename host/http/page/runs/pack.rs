@@ -129,9 +129,7 @@ impl<'a> RunPack<'a> {
         if proof.output().bytes == 0 {
             return self.add_result(signed, None).map(drop);
         }
-        // Once a proof is evicted, its id may belong to another job than that of the task.
-        let kept =
-            run.read(self.service, self.tenant).ok().filter(|_| run.output == proof.output());
+        let kept = run.read(self.service, self.tenant).ok();
         let sent = self.find(proof.output().blake3)?.map(ContentLocation::Memory);
         let Some(output) = kept.or(sent) else {
             self.pack.missing.push(format!("the output ({} bytes)", proof.output().bytes));

@@ -93,7 +93,7 @@ fn content(state: &AppState, scope: &RunScope, shown: &ShownRun) -> Result<Marku
                 h2 #proof-title { "Proof" }
                 (proof::details(proof, scope))
             }
-        } @else if run.output_bytes.is_some() {
+        } @else if run.output_bytes.is_some() || run.mark.is_some() {
             @let path = address("../runs/", run.id());
             p .actions { a href={ (path) "/proof" (scope.query()) } download { "Save the proof" } }
             div .fields.scripted {

@@ -7,25 +7,30 @@ use axum::extract::{Path, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Response};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::bytes_of;
 use crate::digest::Digest;
 use crate::job::{SliceId, Tenant};
 use crate::proof::{Blob, SliceProof};
 use crate::queue::{TaskId, TaskPhase, TaskStoreError};
-use crate::runner::RunResult;
-use crate::runs::TaskFile;
+use crate::runner::{RecordedResult, RunResult, TenantEvidence};
+use crate::runs::{TaskFile, withdrawn_output};
+use crate::sandbox::Outcome;
 use crate::service::SliceService;
 use crate::tasks::{TaskOutcome, TaskOutput};
 use compute_interface::auth::Caller;
 use compute_interface::negotiate::{BYTES, PROOF};
 use compute_interface::problem::HttpProblem;
+use compute_interface::query::KnownParameters;
 use compute_interface::response::{ContentLocation, ImmutableContent};
 use compute_interface::schema::{BinarySchema, SliceIdSchema};
 
 /// Run that has ended.
 pub struct EndedRun {
     pub slice_id: SliceId,
+    outcome: Outcome,
     pub output: Blob,
     pub task: Option<TaskId>,
 }
@@ -35,25 +40,39 @@ impl EndedRun {
     pub fn find(service: &SliceService, tenant: &Tenant, id: &str) -> Result<Self, HttpProblem> {
         if let Some(task) = service.runs.task(tenant, id)? {
             let phase = service.queue.status(tenant, &task.id)?.map(|status| status.phase);
-            let Some(TaskPhase::Ended(TaskOutcome::Done { slice_id, output, .. })) = phase else {
+            let Some(TaskPhase::Ended(TaskOutcome::Done { slice_id, outcome, output })) = phase
+            else {
                 let detail =
                     "the task has no such file; its status says whether it has ended, and how";
                 return Err(HttpProblem::new(409, "not_done", detail));
             };
-            return Ok(Self { slice_id, output, task: Some(task.id) });
+            return Ok(Self { slice_id, outcome, output, task: Some(task.id) });
         }
         let proof = id.parse::<SliceId>().ok().map(|id| service.runner.proof(tenant, &id));
         let proof = proof.transpose()?.flatten().ok_or_else(|| {
             let detail = "this token has no run or task with this id, or it ended long ago";
             HttpProblem::new(404, "no_such_task", detail)
         })?;
-        Ok(Self::of(service, tenant, &proof))
+        Self::of(service, tenant, &proof)
     }
 
-    pub fn of(service: &SliceService, tenant: &Tenant, proof: &SliceProof) -> Self {
-        let slice_id = proof.slice_id().clone();
+    fn of(
+        service: &SliceService,
+        tenant: &Tenant,
+        proof: &SliceProof,
+    ) -> Result<Self, HttpProblem> {
+        let (slice_id, outcome, output) =
+            (proof.slice_id().clone(), proof.outcome(), proof.output());
         let task = service.queue.store().task_of_run(tenant, &slice_id);
-        Self { slice_id, output: proof.output(), task }
+        let known = task.map(|task| service.queue.store().task(&task)).transpose()?.flatten();
+        // The task may have an earlier result under this id.
+        let ending = Some(TaskOutcome::Done { slice_id: slice_id.clone(), outcome, output });
+        let task = known.filter(|it| it.ending == ending).and(task);
+        Ok(Self { slice_id, outcome, output, task })
+    }
+
+    const fn result(&self) -> RecordedResult<'_> {
+        RecordedResult { slice_id: &self.slice_id, outcome: self.outcome, output: self.output }
     }
 
     /// Returns the stored proof. Reads the disk.
@@ -62,7 +81,15 @@ impl EndedRun {
         service: &SliceService,
         tenant: &Tenant,
     ) -> Result<SliceProof, HttpProblem> {
-        service.runner.proof(tenant, &self.slice_id)?.ok_or_else(|| {
+        let stored = service.runner.proof(tenant, &self.slice_id)?;
+        let mut proof = stored.filter(|it| self.result().is_of(it));
+        if proof.is_none()
+            && let Some(evidence) = TenantEvidence::open(service.runner.store(), tenant)?
+        {
+            proof = evidence.proof(self.result())?;
+            service.runner.sign_for_members(proof.iter_mut());
+        }
+        proof.ok_or_else(|| {
             HttpProblem::new(
                 410,
                 "proof_gone",
@@ -73,6 +100,19 @@ impl EndedRun {
 
     /// Returns the output, from memory, a task or the stored completions. Reads the disk.
     pub fn read(
+        &self,
+        service: &SliceService,
+        tenant: &Tenant,
+    ) -> Result<ContentLocation, HttpProblem> {
+        if let Some(evidence) = TenantEvidence::open(service.runner.store(), tenant)?
+            && evidence.has(self.result())?
+        {
+            return Err(withdrawn_output());
+        }
+        self.read_any(service, tenant)
+    }
+
+    fn read_any(
         &self,
         service: &SliceService,
         tenant: &Tenant,
@@ -119,11 +159,10 @@ pub fn open(
         return Ok(content);
     }
     let run = EndedRun::find(service, tenant, id)?;
+    let output = |bytes| ImmutableContent { media_type: BYTES, digest: run.output.blake3, bytes };
     Ok(match file {
-        TaskFile::Output => {
-            let bytes = run.read(service, tenant)?;
-            ImmutableContent { media_type: BYTES, digest: run.output.blake3, bytes }
-        }
+        TaskFile::Output => output(run.read(service, tenant)?),
+        TaskFile::AnyOutput => output(run.read_any(service, tenant)?),
         TaskFile::Proof => {
             let proof = run.proof(service, tenant)?.to_bytes();
             let digest = Digest::of(&proof);
@@ -165,6 +204,13 @@ pub async fn input(
     found.await?
 }
 
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RunOutputQuery {
+    /// Also return an output that is withdrawn, and so may be false.
+    withdrawn: Option<bool>,
+}
+
 /// Returns the output of a task or a run.
 ///
 /// The output of a task is stored, as is a recent completion. That of another run is only in
@@ -178,6 +224,7 @@ pub async fn input(
         ("Range" = Option<String>, Header, nullable = false,
             description = "One range of bytes, such as `bytes=100-`. Several ranges return the \
                 whole."),
+        RunOutputQuery,
     ),
     responses(
         (status = 200, description = "The bytes that the guest wrote, or the new video.",
@@ -190,18 +237,21 @@ pub async fn input(
         (status = 404, description = "The caller has no task or run with this id, or it ended \
             long ago and was forgotten."),
         (status = 409, description = "The task has not ended yet, or it failed and has no output."),
-        (status = 410, description = "The output was evicted or damaged on disk; the proof \
+        (status = 410, description = "The output was evicted, damaged or withdrawn; the proof \
             remains. Send the slice again to compute the output."),
         (status = 416, description = "The range begins after the last byte of the output."),
+        (status = 422, description = "A parameter is invalid."),
     ),
 )]
 pub async fn output(
     State(service): State<SliceService>,
     caller: Caller,
     Path(id): Path<String>,
+    KnownParameters(RunOutputQuery { withdrawn }): KnownParameters<RunOutputQuery>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    let open = move |service: &_, tenant: &_| open(service, tenant, &id, TaskFile::Output);
+    let file = if withdrawn == Some(true) { TaskFile::AnyOutput } else { TaskFile::Output };
+    let open = move |service: &_, tenant: &_| open(service, tenant, &id, file);
     service.read_for(&caller, open).await??.respond(&headers)
 }
 

@@ -13,6 +13,7 @@ use super::super::schema::{TaskBody, TaskErrorBody};
 use crate::job::{SliceId, Tenant, built_in};
 use crate::proof::SliceProof;
 use crate::queue::{TaskId, TaskInfo, TaskPhase};
+use crate::runner::RunMark;
 use crate::runs::{RetryRun, RunState};
 use crate::sandbox::Outcome;
 use crate::service::SliceService;
@@ -134,7 +135,15 @@ async fn body_of(
     id: &TaskId,
 ) -> Result<TaskBody, HttpProblem> {
     let status = status_of(service, tenant, id).await?;
-    Ok(describe(&status, log_of(service, tenant, &status).await?))
+    let mut body = describe(&status, log_of(service, tenant, &status).await?);
+    let (queue, owner, id) = (service.queue.clone(), tenant.clone(), *id);
+    let is_withdrawn = move || queue.is_withdrawn(&owner, &id);
+    if body.proof.is_some() && service.pools.on_disk(tenant, is_withdrawn).await?? {
+        body.reason = Some(RunMark::Withdrawn.reason().to_owned());
+        // The slice id may have a new proof.
+        body.proof = Some(format!("/v1/runs/{id}/proof"));
+    }
+    Ok(body)
 }
 
 /// Returns the log of a task whose guest did not end as `done`. The text of a guest may have any

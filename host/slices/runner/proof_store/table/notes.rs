@@ -1,6 +1,6 @@
 //! The notes of runs, beside their proofs.
 
-use super::super::{RunMark, RunNote};
+use super::super::RunNote;
 use super::{ProofTable, numbered_key};
 use crate::job::{SliceId, Tenant};
 use crate::proof::SliceProof;
@@ -21,12 +21,12 @@ impl ProofTable {
         Ok(json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default())
     }
 
-    /// Marks the runs with these claims durably, as far as they are still stored.
-    pub fn mark(
+    /// Edits the notes of these claims durably, as far as they are still stored.
+    pub fn edit_notes(
         &self,
         tenant: &Tenant,
         proofs: &[SliceProof],
-        mark: RunMark,
+        edit: impl Fn(&mut RunNote),
     ) -> Result<(), StorageError> {
         let writing = self.next.lock();
         let mut batch = WriteBatch::default();
@@ -36,7 +36,7 @@ impl ProofTable {
                 && let Some(sequence) = self.sequence_of(tenant, id)?
             {
                 let mut note = self.note(tenant, id)?;
-                note.mark = note.mark.filter(|it| *it == RunMark::Withdrawn).or(Some(mark));
+                edit(&mut note);
                 insert(&mut batch, sequence, &note);
             }
         }
