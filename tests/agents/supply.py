@@ -107,13 +107,14 @@ def own_client(node: Node, index: Index) -> None:
     get(node, index, "401", UV_INDEX=bare)
     get(node, index, "pypi.org", UV_INDEX=index.url("gone"))
     get(node, index, REACHED, UV_INDEX=f"a-b={bare}", UV_INDEX_A_B_USERNAME="user", UV_INDEX_A_B_PASSWORD="se%41cret")
-    for text, said in [
-        ("machine 127.0.0.1 login user password se%41cret\ndefault login b password c", REACHED),
-        ('# other hosts\ndefault login user password "se%41cret"', REACHED),
-        ("machine 127.0.0.1 login user password se cret", "no valid netrc file"),
+    for text in [
+        "default login b password c\nmachine 127.0.0.1 login user password se%41cret",
+        "machine 127.0.0.1 port 80 protocol http login user password se%41cret\nmachine 127.0.0.1 login b",
+        '# other hosts\ndefault login user password "se%41cret"',
     ]:
         (node.work / "netrc").write_text(f"machine a login b password c\n{text}")
-        get(node, index, said, UV_DEFAULT_INDEX=f"name={bare}", NETRC="netrc")
+        get(node, index, REACHED, UV_DEFAULT_INDEX=f"name={index.url('moved', user='')}", NETRC="netrc")
+        assert [password for _, password in index.seen] == [BASIC, None, None, None], index.seen
 
 
 def settings(node: Node, index: Index) -> None:

@@ -6,10 +6,9 @@ use anyhow::{Context as _, bail, ensure};
 use reqwest::header::{LOCATION, RETRY_AFTER};
 use reqwest::redirect::Policy;
 use reqwest::{Client, Response, StatusCode, Url};
-use uv_netrc::Netrc;
 
 use super::BYTES_MAX;
-use super::settings::{IndexSettings, add_netrc_credentials, read_netrc};
+use super::settings::{IndexSettings, add_netrc_credentials};
 use compute_base::http_client;
 use compute_interface::client;
 use compute_python_data::Wheel;
@@ -57,7 +56,6 @@ struct IndexClient {
     client: Client,
     /// The package's page, with the credentials of the index.
     page: Url,
-    netrc: Netrc,
     file: &'static str,
 }
 
@@ -66,10 +64,9 @@ impl IndexClient {
         let page = Url::parse(&format!("{}/{}/", address.trim_end_matches('/'), wheel.release().0));
         let page = page.ok().filter(|url| ["http", "https"].contains(&url.scheme()));
         let mut page = page.context("the address of the package index is no HTTP URL")?;
-        let netrc = read_netrc();
-        add_netrc_credentials(&mut page, &netrc, Some("default"));
+        add_netrc_credentials(&mut page, address != PYPI);
         let client = http_client::downloads()?.redirect(Policy::none()).read_timeout(PAUSE_MAX);
-        Ok(Self { client: client.build()?, page, netrc, file: wheel.file })
+        Ok(Self { client: client.build()?, page, file: wheel.file })
     }
 
     async fn wheel(&self) -> anyhow::Result<Vec<u8>> {
@@ -128,7 +125,7 @@ impl IndexClient {
             let _ = url.set_username(self.page.username());
             let _ = url.set_password(self.page.password());
         } else if url.scheme() == "https" {
-            add_netrc_credentials(&mut url, &self.netrc, None);
+            add_netrc_credentials(&mut url, false);
         }
         url
     }

@@ -6,10 +6,8 @@ use std::path::{Path, PathBuf};
 
 use reqwest::Url;
 use toml::{Table, Value};
-use uv_netrc::Netrc;
 
 use compute_batch::files;
-use compute_interface::terminal::print_error;
 
 /// Longest file of settings; real ones have a few KiB.
 const SETTINGS_BYTES_MAX: u64 = 16 << 20;
@@ -156,22 +154,27 @@ fn uv_address(name: &str, address: &str) -> String {
     url.into()
 }
 
-/// Like pip and uv, this goes on without an invalid file. The parser's error may quote a password.
-pub fn read_netrc() -> Netrc {
+/// Adds the credentials that `.netrc` has for the host of `url`. The crates for this format refuse
+/// the keys of other tools, such as `protocol`.
+pub fn add_netrc_credentials(url: &mut Url, takes_default: bool) {
     let path = variable("NETRC").map(PathBuf::from).or_else(|| below("HOME", ".netrc"));
-    let path = path.unwrap_or_default();
-    text_of(&path).unwrap_or_default().parse().unwrap_or_else(|_| {
-        let path = path.display();
-        print_error("warning", &format!("`{path}` is no valid netrc file, so it is not used"));
-        Netrc::default()
-    })
-}
-
-/// Adds the credentials of the entry for the host of `url`, or else of the entry `fallback`.
-pub fn add_netrc_credentials(url: &mut Url, netrc: &Netrc, fallback: Option<&str>) {
-    let entry = url.host_str().into_iter().chain(fallback).find_map(|it| netrc.hosts.get(it));
-    if let Some(entry) = entry {
-        add_credentials(url, &entry.login, &entry.password);
+    let text = path.and_then(|path| text_of(&path)).unwrap_or_default();
+    let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
+    let mut words = lines.flat_map(str::split_whitespace).map(|word| word.trim_matches('"'));
+    let mut entries = Vec::new();
+    while let Some(word) = words.next() {
+        match (word, entries.last_mut()) {
+            ("machine", _) => entries.push((words.next(), "", "")),
+            ("default", _) => entries.push((None, "", "")),
+            ("login", Some((_, login, _))) => *login = words.next().unwrap_or_default(),
+            ("password", Some((.., password))) => *password = words.next().unwrap_or_default(),
+            _ => {}
+        }
+    }
+    let entry_of = |host: Option<&str>| entries.iter().find(|entry| entry.0 == host);
+    let default = entry_of(None).filter(|_| takes_default);
+    if let Some((_, login, password)) = entry_of(url.host_str()).or(default) {
+        add_credentials(url, login, password);
     }
 }
 
