@@ -208,18 +208,24 @@ impl Courier {
         if has_successor || !self.store.is_newest(carrier, id, &received)? {
             return self.store.update_unpublished(carrier, id, None);
         }
-        let result = self.write_to_inbox(inbox, &peer, id, &received);
-        self.record_result(inbox, carrier, id, UnpublishedBundle { peer, ..former }, result)
+        let former = UnpublishedBundle { peer: peer.clone(), ..former };
+        let write = || self.write_to_inbox(inbox, &peer, id, &received);
+        self.write_and_record(inbox, carrier, id, former, write)
     }
 
-    fn record_result(
+    fn write_and_record(
         &self,
         inbox: &CourierInbox,
         carrier: &PublicKey,
         id: &ReceiptId,
         former: UnpublishedBundle,
-        result: ExtractResult<()>,
+        mut write: impl FnMut() -> ExtractResult<()>,
     ) -> Result<(), CourierStoreError> {
+        let result = match write() {
+            // One bad read looks like a bad archive.
+            Err(error) if error.is_final() && !former.is_final => write(),
+            result => result,
+        };
         let Err(error) = result else {
             return self.store.update_unpublished(carrier, id, None);
         };

@@ -320,7 +320,7 @@ impl Courier {
         &self,
         delivery: Delivery,
         statement: FileStatement,
-        mut written: WrittenFile,
+        written: WrittenFile,
         reservation: DeliveryReservation,
     ) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
         if blob_of(&written) != delivery.bundle {
@@ -328,11 +328,12 @@ impl Courier {
         }
         // The store has the acknowledgement on disk before anybody gets it.
         let acknowledgement = self.acknowledge(delivery)?;
-        let stated = self.received_version(statement, &written);
-        if stated.increment.is_some() {
-            written = self.unsealed(written)?;
-            self.check_increment(&written, &stated)?;
-        }
+        let (stated, unsealed) = match self.examine(statement.clone(), &written) {
+            // One bad read looks like a bad increment, whose refusal is final.
+            Err(DeliveryRefusal::WrongIncrement(_)) => self.examine(statement, &written)?,
+            examined => examined?,
+        };
+        let written = unsealed.unwrap_or(written);
         let delivery = acknowledgement.delivery();
         let unpublished = self.inbox_record(&delivery.carrier);
         let (received, is_new) =
@@ -350,15 +351,30 @@ impl Courier {
         Ok((received.acknowledgement, is_new))
     }
 
+    /// Returns what a bundle is, and the decrypted copy of a sealed increment.
+    fn examine(
+        &self,
+        statement: FileStatement,
+        written: &WrittenFile,
+    ) -> Result<(StatedFile, Option<WrittenFile>), DeliveryRefusal> {
+        let stated = self.received_version(statement, written);
+        if stated.increment.is_none() {
+            return Ok((stated, None));
+        }
+        let unsealed = self.unsealed(written)?;
+        self.check_increment(unsealed.as_ref().unwrap_or(written), &stated)?;
+        Ok((stated, unsealed))
+    }
+
     /// Decrypts a sealed increment. Later ones read parts of it, also after a key rotation.
-    fn unsealed(&self, written: WrittenFile) -> Result<WrittenFile, DeliveryRefusal> {
-        let Some((header, rest)) = open_sealed(written.path()) else { return Ok(written) };
-        let unusable = unusable(&written);
+    fn unsealed(&self, written: &WrittenFile) -> Result<Option<WrittenFile>, DeliveryRefusal> {
+        let Some((header, rest)) = open_sealed(written.path()) else { return Ok(None) };
+        let unusable = unusable(written);
         let mut opened = header.open(&self.signer.key(), rest).map_err(unusable)?;
         let (mut staged, mut piece) = (self.store.stage_received()?, vec![0; CHUNK_BYTES]);
         loop {
             match opened.read(&mut piece).map_err(unusable)? {
-                0 => return Ok(staged.finish()?),
+                0 => return Ok(Some(staged.finish()?)),
                 bytes => staged.write(&piece[..bytes])?,
             }
         }

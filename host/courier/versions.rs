@@ -13,6 +13,7 @@ use crate::key::PublicKey;
 use crate::storage::WrittenFile;
 
 /// A carrier's signed statement about the file in a bundle.
+#[derive(Clone)]
 pub enum FileStatement {
     None,
     /// From a carrier that knows no versions.

@@ -124,7 +124,7 @@ impl<'a> FolderMerge<'a> {
             }
             Some(FolderItem::Link { target }) => {
                 self.site.reserve(0).map_err(ExtractError::Quota)?;
-                symlink(OsStr::from_bytes(target), new)?;
+                symlink(OsStr::from_bytes(target), new).map_err(ExtractError::of_content)?;
             }
             Some(FolderItem::Directory { .. }) | None => {}
         }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use self::disk::{Fault, FaultPoint, FaultyDisk};
 use self::scenario::{Scenario, copy_of, try_start};
 use crate::random::Random;
-use crate::support::size;
+use crate::support::{TestNode, Workplace, size, wait_until};
 
 /// Trials mostly wait for a store to reopen.
 const TRIALS_AT_ONCE: usize = 6;
@@ -70,6 +70,32 @@ fn a_write_to_a_full_disk_loses_nothing() {
 #[test]
 fn a_kill_at_a_sync_or_rename_loses_nothing() {
     sweep_calls(Fault::Kill, 3, |point| matches!(point.call, "sync" | "rename"));
+}
+
+#[test]
+fn a_false_read_keeps_no_file_from_the_inbox() {
+    for options in ["", " --incremental", " --incremental --seal"] {
+        let deliver = |disk: &FaultyDisk| {
+            let (sender, receiver) = (Workplace::new(), Workplace::new());
+            receiver.config("courier.inbox = 'inbox'");
+            receiver.run(&format!("courier peer add carol {}", sender.public_key())).output();
+            let node = disk.under(|| TestNode::start_in(&receiver));
+            sender
+                .run(&format!("courier peer add dora {} {}", receiver.public_key(), node.url()))
+                .output();
+            sender.file("field/notes", "text");
+            assert_eq!(sender.run(&format!("courier send field --to dora{options}")).code, 0);
+            let flushed = sender.run("courier flush");
+            assert!(flushed.stdout.contains("1 forwarded"), "{flushed:?}");
+            wait_until("the file", || receiver.path("node-data/inbox/carol/field/notes").exists());
+        };
+        let disk = FaultyDisk::default();
+        deliver(&disk);
+        let mut reads = disk.calls();
+        reads.retain(|point| point.call == "read" && point.file.contains("/received/"));
+        assert!(!reads.is_empty(), "{:?}", disk.calls());
+        sweep(reads, 6, |point| deliver(&FaultyDisk::with(Fault::Nothing, point.clone())));
+    }
 }
 
 /// Returns one byte of each block of each file below `path`: the middle one of those in use.

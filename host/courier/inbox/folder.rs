@@ -55,7 +55,8 @@ impl FolderPublisher<'_> {
             let id = held[at].receipt;
             if let Some(former) = courier.store.unpublished(carrier, &id)?.filter(&is_due) {
                 let former = UnpublishedBundle { peer: self.peer.clone(), ..former };
-                courier.record_result(self.inbox, carrier, &id, former, self.merge(held, at))?;
+                courier
+                    .write_and_record(self.inbox, carrier, &id, former, || self.merge(held, at))?;
             }
         }
         Ok(())

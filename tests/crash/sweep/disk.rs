@@ -29,6 +29,8 @@ const CALLS: &[(c_long, &str, usize)] = &[
 #[derive(Clone, Copy, PartialEq)]
 pub enum Fault {
     Error(i32),
+    /// The call succeeds without any bytes.
+    Nothing,
     Kill,
 }
 
@@ -36,7 +38,7 @@ pub enum Fault {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FaultPoint {
     pub call: &'static str,
-    file: String,
+    pub file: String,
     number: usize,
 }
 
@@ -83,6 +85,7 @@ impl FaultyDisk {
         calls.push(FaultPoint { call, file, number });
         match self.fault.as_ref().filter(|(_, point)| calls.last() == Some(point))?.0 {
             Fault::Error(code) => Some(-code),
+            Fault::Nothing => Some(0),
             // SAFETY: the call has no pointers. The thread waits for this answer, so it exists.
             Fault::Kill => Some(unsafe { libc::kill(thread as i32, libc::SIGKILL) }),
         }
