@@ -144,6 +144,16 @@ fn a_replaced_file_is_kept_unless_the_new_one_extends_it() {
 }
 
 #[test]
+fn a_deleted_directory_stays_while_it_has_files_of_the_receiver() {
+    let deleted = |path| FolderEntry { change: EntryChange::Delete, ..file(path, &[]) };
+    let (root, mut history) = increment(&["empty", "used"].map(deleted));
+    let paths = ["empty", "used/mine"].map(|path| root.path().join("peer/field").join(path));
+    paths.iter().for_each(|path| fs::create_dir_all(path).unwrap());
+    merge_into(root.path(), &mut history);
+    assert_eq!(paths.map(|path| path.exists()), [false, true]);
+}
+
+#[test]
 fn private_directories_stay_private() {
     let (root, mut history) = increment(&[
         entry("empty", FolderItem::Directory { is_private: true }, &[]),

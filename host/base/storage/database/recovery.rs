@@ -131,3 +131,17 @@ fn log_of(path: &Path, generation: u64, index: &mut SledIndex) -> io::Result<Bat
     index.confirm(new.contents)?;
     new.install()
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_log_is_damaged() {
+        let directory = tempfile::tempdir().unwrap();
+        let write_only = std::fs::File::create(directory.path().join("log")).unwrap();
+        let log = BatchLog { file: write_only.into(), generation: 1, bytes: 99, synced: 99 };
+        assert!(log.read(|_| Ok(())).is_err());
+        assert!(surveyed(directory.path(), log).unwrap().1.is_damaged());
+    }
+}
