@@ -79,13 +79,23 @@ impl FileAccess {
         !self.plain_mode() & SHARED_BITS
     }
 
+    /// Returns the widest mode that gives nobody more with the group and the ACLs of `other`.
+    pub fn mode_as(&self, other: &Self) -> u32 {
+        match (self.group == other.group, self.acls == other.acls) {
+            (true, true) => self.mode,
+            (true, false) => self.plain_mode(),
+            (false, _) => for_another_group(self.plain_mode()),
+        }
+    }
+
     /// Returns only the permissions that both have.
     pub fn common_with(mut self, other: &Self) -> Self {
         self.has_user_attributes |= other.has_user_attributes;
-        if self.acls == other.acls {
-            return Self { mode: self.mode & other.mode, ..self };
+        self.mode = self.mode_as(other) & other.mode_as(&self);
+        if self.acls != other.acls {
+            self.acls.clear();
         }
-        Self { mode: self.plain_mode() & other.plain_mode(), acls: BTreeMap::new(), ..self }
+        self
     }
 
     /// Gives this access to a file, without the bits `withheld`; or less, if that is impossible.
@@ -107,12 +117,16 @@ impl FileAccess {
         // A content from a guest never becomes set-user-ID or set-group-ID.
         mode &= !withheld & if now.is_dir() { 0o3777 } else { 0o777 };
         if !has_group {
-            // Another group gets no more than everybody.
-            mode &= !0o070 | mode << 3;
+            mode = for_another_group(mode);
         }
         if now.mode() & 0o7777 != mode {
             file.set_permissions(Permissions::from_mode(mode))?;
         }
         Ok(())
     }
+}
+
+/// Another group gets no more than everybody.
+const fn for_another_group(mode: u32) -> u32 {
+    mode & (!0o070 | mode << 3)
 }

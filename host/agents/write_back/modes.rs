@@ -49,10 +49,10 @@ impl<'a> MoveSources<'a> {
 
     /// Returns the permissions that a file with this access must lack.
     fn withheld_from(&self, other: Option<&FileAccess>) -> u32 {
-        match &self.access {
+        match (&self.access, other) {
             _ if self.has_unknown => SHARED_BITS,
-            Some(own) if other.is_some_and(|it| it.acls == own.acls) => !own.mode & SHARED_BITS,
-            own => own.as_ref().map_or(0, FileAccess::withheld),
+            (Some(own), Some(other)) => !own.mode_as(other) & SHARED_BITS,
+            (own, _) => own.as_ref().map_or(0, FileAccess::withheld),
         }
     }
 

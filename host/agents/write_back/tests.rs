@@ -386,3 +386,20 @@ fn an_edited_move_over_a_file_has_the_permissions_of_both() {
     step.write(&step.output()).unwrap();
     assert_eq!(image_of(top.path())["b"], (0o100_600, "a1\n".into()));
 }
+
+#[test]
+fn a_moved_file_is_not_opened_to_another_group() {
+    for (script, to) in [("mv b a; echo 1 >>a", "a"), ("mv b y; rm twin; echo 1 >>y", "y")] {
+        for other in ["b", "a twin"] {
+            let top = generate(0);
+            // Only root can choose any group.
+            let setup = format!("cp b twin; chmod 640 a b twin; chgrp 54300 {other} || true");
+            shell(top.path(), &setup).unwrap();
+            let step = SimulatedStep::run(top.path(), |it| shell(it, script)).unwrap();
+            let before = step.workspace.access_of("b").unwrap();
+            step.write(&step.output()).unwrap();
+            let after = step.workspace.access_of(to).unwrap();
+            assert!(after.group == before.group || after.mode == 0o600, "{script}");
+        }
+    }
+}
