@@ -1,5 +1,6 @@
 //! Reads assets, and probes output directories.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::Context as _;
@@ -15,6 +16,11 @@ pub const AUDIO_EXTENSIONS: &[&str] = &[
     "caf", "au", "mp2", "mka", "weba", "wma", "ac3", "eac3", "dts", "amr", "ape", "wv", "w64",
     "spx",
 ];
+
+/// Returns whether its own mode closes a file or a directory to other users.
+pub fn is_private(path: &Path) -> bool {
+    path.metadata().is_ok_and(|it| it.mode() & if it.is_dir() { 0o001 } else { 0o004 } == 0)
+}
 
 /// Returns true if `directory` distinguishes names that differ only in case.
 pub fn is_case_sensitive(directory: &Path) -> anyhow::Result<bool> {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::print_error;
 use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, describe_files, files_of_steps};
+use compute_batch::files::is_private;
 use compute_batch::left_out::first_of;
 use compute_verifier::pack::{EntryContent, PackContents};
 
@@ -41,14 +42,18 @@ pub struct DisclosedFiles {
     pub listing: String,
     /// The ignored and the private files of each session, for `--json`.
     pub sensitive: Vec<Value>,
-    /// Set if other users cannot read a file of a session.
+    /// Set if other users cannot read one of the files.
     pub is_private: bool,
 }
 
 impl Disclosure {
     /// Warns of all that the sender may not expect, and returns the complete list.
     pub fn review(&self, contents: &mut PackContents) -> anyhow::Result<DisclosedFiles> {
-        let mut disclosed = DisclosedFiles::default();
+        // A journal is always private, whatever its files were.
+        let is_copy = |path: &Path| path.iter().any(|name| name == Journal::DIRECTORY);
+        let is_private =
+            !self.is_from_pack && files_of(contents).any(|it| !is_copy(it) && is_private(it));
+        let mut disclosed = DisclosedFiles { is_private, ..DisclosedFiles::default() };
         for directory in sessions_in(contents) {
             self.name_files(&directory, contents)?;
             if !self.is_from_pack {

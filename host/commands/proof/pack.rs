@@ -13,6 +13,7 @@ use crate::proof_args::ProofArgs;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, print, print_one};
 use compute_base::storage::digest_of;
+use compute_batch::files::is_private;
 use compute_batch::{NewFiles, Session, Spool};
 use compute_slices::export::EntrySource as _;
 use compute_verifier::pack::{PackContents, PackOptions};
@@ -73,8 +74,9 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         }
         out => out.clone().unwrap_or(name),
     };
-    let assets = args.proof.job.inputs.assets().map(|(_, path)| path);
-    let read = files_of(&contents).chain(assets);
+    let assets = || args.proof.job.inputs.assets().map(|(_, path)| path);
+    let has_private = args.paths.iter().map(PathBuf::as_path).chain(assets()).any(is_private);
+    let read = files_of(&contents).chain(assets());
     let new_files = NewFiles::new(session.made_files(), read, "name another file by --out");
     let new_files = new_files.replace_only("a pack that this node has made", |there| {
         there.is_made && PathKind::of(there.path) == PathKind::Pack
@@ -86,7 +88,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         is_from_pack: false,
     };
     let disclosed = disclosure.review(&mut contents).with_context(context)?;
-    let new_files = new_files.private_if(disclosed.is_private);
+    let new_files = new_files.private_if(disclosed.is_private || has_private);
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;

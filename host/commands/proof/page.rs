@@ -100,6 +100,8 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     read_each(&args.file, None, session, check_result)?;
     let mut read = [&args.assets[..], std::slice::from_ref(&args.file)].concat();
     let CollectedPage { title, html, listing, is_private } = collect(args, session, &mut read)?;
+    let mut named = args.assets.iter().chain(&args.input).chain(&args.outputs).chain([&args.file]);
+    let is_private = is_private || named.any(|path| files::is_private(path));
     let files = embedded_files(&html);
     let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
     let remedy = "name another file for the page; the input goes after --input";

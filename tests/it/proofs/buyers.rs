@@ -223,6 +223,29 @@ fn a_page_lists_what_a_pack_lists() {
 }
 
 #[test]
+fn each_copy_of_a_private_file_is_private() {
+    for private in ["copy.wat", "in", "in/a", "out/a.output", "table"] {
+        let here = Workplace::new();
+        here.file("in/a", "salaries");
+        here.file("table", "grades");
+        here.file("copy.wat", fixtures::COPY);
+        here.run("module add copy.wat --name copy").output();
+        here.run("run copy in --asset t=table --out out").output();
+        let mode = |path| here.path(path).metadata().unwrap().permissions().mode() & 0o044;
+        // The pack takes the module from the store.
+        let expected = if private == "copy.wat" { mode("out/a.proof") } else { 0 };
+        here.run("proof pack out/a.proof in/a --asset t=table --out one.zip").output();
+        fs::set_permissions(here.path(private), Permissions::from_mode(0o700)).unwrap();
+        here.run("proof pack out in --asset t=table --out all.zip").output();
+        assert_eq!(here.run("verify all.zip --extract files").code, 0);
+        fs::set_permissions(here.path("one.zip"), Permissions::from_mode(0o600 | expected))
+            .unwrap();
+        assert_eq!(here.run("proof page one.zip").code, 0);
+        assert_eq!(["all.zip", "files/input/a", "one.html"].map(mode), [expected; 3], "{private}");
+    }
+}
+
+#[test]
 fn a_pack_names_the_hidden_files_of_its_root() {
     let here = Workplace::new();
     here.file("copy.wat", fixtures::COPY);
