@@ -232,7 +232,10 @@ pub async fn status(
     collection: Collection,
     Path(video): Path<String>,
 ) -> Result<Json<VideoBody>, HttpProblem> {
-    service.find(&caller, &video).map(|status| Json(collection.body(&status)))
+    let status = service.find(&caller, &video)?;
+    let reason = service.queue.withdrawal(&service.pools, &caller.tenant, &status).await?;
+    let body = collection.body(&status);
+    Ok(Json(VideoBody { reason: reason.or(body.reason), ..body }))
 }
 
 /// Stops the conversion of a video, and deletes the video, the new one and its proof.

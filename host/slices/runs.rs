@@ -21,8 +21,7 @@ pub use self::operations::{
 use self::position::NotAPosition;
 pub use self::position::RunPosition;
 use self::queues::ListedTask;
-pub(crate) use self::queues::withdrawn_output;
-pub use self::queues::{AnyQueue, ListedEnd, ListedKind, TaskFile};
+pub use self::queues::{AnyQueue, ListedEnd, ListedKind, TaskFile, withdrawn_output};
 pub use self::summary::{RunState, RunSummary};
 use crate::digest::Digest;
 use crate::job::{Allowance, LimitsChoice, SliceId, Tenant, Workload};

@@ -14,12 +14,14 @@ use crate::request::notes_of_request;
 use crate::tasks::{PartsOutcome, PartsResult};
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
+use compute_interface::query::KnownParameters;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_market::Money;
 use compute_slices::queue::{TaskPhase, TaskStatus};
 use compute_slices::routes::schema::TaskErrorBody;
+use compute_slices::routes::slices::output::RunOutputQuery;
 use compute_slices::routes::slices::tasks::{no_such_task, parse_task};
-use compute_slices::runs::RunState;
+use compute_slices::runs::{RunState, withdrawn_output};
 use compute_slices::service::SliceService;
 
 /// The split jobs of a node's clients.
@@ -59,6 +61,7 @@ pub struct SplitTaskBody {
     #[schema(nullable = false)]
     cost: Option<Money>,
     /// `waiting`: present if the job waits for a deposit, and says how much it needs.
+    /// `done`: present if its result is withdrawn.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     reason: Option<String>,
@@ -154,28 +157,41 @@ pub async fn show(
     caller: Caller,
     Path(task): Path<String>,
 ) -> Result<Json<SplitTaskBody>, HttpProblem> {
-    Ok(Json(service.find(&caller, &task)?.into()))
+    let status = service.find(&caller, &task)?;
+    let reason = service.queue.withdrawal(&service.slices.pools, &caller.tenant, &status).await?;
+    let body = SplitTaskBody::from(status);
+    Ok(Json(SplitTaskBody { reason: reason.or(body.reason), ..body }))
 }
 
 /// Returns the outputs that a split job has reduced: the file `.parts` of `node verify`.
 #[utoipa::path(
     get, path = "/v1/splits/{task}/parts", operation_id = "showSplitParts", tag = "slices",
-    params(("task" = TaskIdSchema, Path, description = "The field `task` of the response 202.")),
+    params(
+        ("task" = TaskIdSchema, Path, description = "The field `task` of the response 202."),
+        RunOutputQuery,
+    ),
     responses(
         (status = 200, body = BinarySchema, content_type = "application/octet-stream",
             description = "The outputs of all parts, in their order."),
         (status = 404, description = "The caller has no such split job, or it was evicted."),
         (status = 409, description = "The job is not done, or it has no reduce step."),
+        (status = 410, description = "The result is withdrawn."),
+        (status = 422, description = "A parameter is invalid."),
     ),
 )]
 pub async fn parts(
     State(service): State<SplitService>,
     caller: Caller,
     Path(task): Path<String>,
+    KnownParameters(RunOutputQuery { withdrawn }): KnownParameters<RunOutputQuery>,
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
-    let id = service.find(&caller, &task)?.id;
-    let open = move || service.queue.kind().open_part_outputs(&id);
+    let status = service.find(&caller, &task)?;
+    let reason = service.queue.withdrawal(&service.slices.pools, &caller.tenant, &status).await?;
+    if reason.is_some() && withdrawn != Some(true) {
+        return Err(withdrawn_output());
+    }
+    let open = move || service.queue.kind().open_part_outputs(&status.id);
     let content = service.slices.pools.on_disk(&caller.tenant, open).await??;
     let detail = "only a job that is done and has a reduce step has this file; see its status";
     content.ok_or_else(|| HttpProblem::new(409, "not_done", detail))?.respond(&headers)

@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
+use compute_interface::pools::ServicePools;
 use compute_interface::problem::HttpProblem;
 use compute_interface::response::ImmutableContent;
 use futures_util::FutureExt as _;
@@ -11,7 +12,7 @@ use futures_util::future::BoxFuture;
 use super::summary::{RunState, RunSummary};
 use crate::digest::Digest;
 use crate::job::{LimitsChoice, SliceId, Tenant, Workload};
-use crate::queue::{Queue, RetryError, TaskId, TaskKind, TaskPhase, TaskStoreError};
+use crate::queue::{Queue, RetryError, TaskId, TaskKind, TaskPhase, TaskStatus, TaskStoreError};
 use crate::runner::{RecordedResult, RunMark, TenantEvidence, WorkloadRunner};
 use crate::sandbox::Outcome;
 use crate::storage::StorageError;
@@ -148,11 +149,21 @@ pub trait AnyQueue: Send + Sync {
 type StoreFuture<T> = BoxFuture<'static, Result<T, TaskStoreError>>;
 
 impl<K: ListedKind> Queue<K> {
-    pub(crate) fn is_withdrawn(
-        &self,
+    /// Returns the `reason` in the status of a task whose result is withdrawn.
+    #[doc(hidden)]
+    pub async fn withdrawal(
+        self: &Arc<Self>,
+        pools: &ServicePools,
         tenant: &Tenant,
-        id: &TaskId,
-    ) -> Result<bool, TaskStoreError> {
+        status: &TaskStatus<K>,
+    ) -> Result<Option<String>, HttpProblem> {
+        let (queue, owner, id) = (self.clone(), tenant.clone(), status.id);
+        let is_withdrawn = matches!(status.phase, TaskPhase::Ended(_))
+            && pools.on_disk(tenant, move || queue.is_withdrawn(&owner, &id)).await??;
+        Ok(is_withdrawn.then(|| RunMark::Withdrawn.reason().to_owned()))
+    }
+
+    fn is_withdrawn(&self, tenant: &Tenant, id: &TaskId) -> Result<bool, TaskStoreError> {
         let Some(evidence) = TenantEvidence::open(self.runner().store(), tenant)? else {
             return Ok(false);
         };
@@ -165,7 +176,7 @@ pub fn withdrawn_output() -> HttpProblem {
     let reason = RunMark::Withdrawn.reason();
     let detail = format!(
         "the result is withdrawn: {reason}, without its `Idempotency-Key`. For a dispute, \
-        `/v1/runs/TASK/output?withdrawn=true` has the output of a task"
+        request the file of a task with `?withdrawn=true`"
     );
     HttpProblem::new(410, "output_gone", detail)
 }

@@ -208,7 +208,7 @@ pub async fn input(
 #[into_params(parameter_in = Query)]
 pub struct RunOutputQuery {
     /// Also return an output that is withdrawn, and so may be false.
-    withdrawn: Option<bool>,
+    pub withdrawn: Option<bool>,
 }
 
 /// Returns the output of a task or a run.

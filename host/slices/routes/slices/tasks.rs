@@ -13,7 +13,6 @@ use super::super::schema::{TaskBody, TaskErrorBody};
 use crate::job::{SliceId, Tenant, built_in};
 use crate::proof::SliceProof;
 use crate::queue::{TaskId, TaskInfo, TaskPhase};
-use crate::runner::RunMark;
 use crate::runs::{RetryRun, RunState};
 use crate::sandbox::Outcome;
 use crate::service::SliceService;
@@ -136,10 +135,8 @@ async fn body_of(
 ) -> Result<TaskBody, HttpProblem> {
     let status = status_of(service, tenant, id).await?;
     let mut body = describe(&status, log_of(service, tenant, &status).await?);
-    let (queue, owner, id) = (service.queue.clone(), tenant.clone(), *id);
-    let is_withdrawn = move || queue.is_withdrawn(&owner, &id);
-    if body.proof.is_some() && service.pools.on_disk(tenant, is_withdrawn).await?? {
-        body.reason = Some(RunMark::Withdrawn.reason().to_owned());
+    if let Some(reason) = service.queue.withdrawal(&service.pools, tenant, &status).await? {
+        body.reason = Some(reason);
         // The slice id may have a new proof.
         body.proof = Some(format!("/v1/runs/{id}/proof"));
     }
