@@ -122,6 +122,8 @@ pub struct ClusterConfig {
     pub price_unit: UnitPrice,
     /// Number of owners that must agree on a result, unless the request says otherwise.
     pub quorum: Option<NonZeroU8>,
+    /// Largest quorum to which a request may raise its default.
+    pub quorum_max: Option<NonZeroU8>,
     /// A bucket for long modules and assets.
     pub store: Option<StoreAddress>,
 }
@@ -176,6 +178,7 @@ impl Default for ClusterConfig {
             price_max: None,
             price_unit: UnitPrice::ONE,
             quorum: None,
+            quorum_max: None,
             store: None,
         }
     }

@@ -129,7 +129,9 @@ pub enum MemberEnd {
     },
     /// The guest's time limit has passed, as the member says.
     Deadline,
-    /// No member could run it, or it needs more than its allowance.
+    /// The guest needs more than its allowance, as the member says.
+    Unpaid,
+    /// No member could run it.
     Declined,
 }
 
@@ -225,7 +227,7 @@ impl SentRun {
             ReceivedEnd::Unpaid if self.contents.gas_allowed.is_none() => {
                 return Err(MemberFailure::Allowance);
             }
-            ReceivedEnd::Unpaid => return Ok((MemberEnd::Declined, AHEAD_US)),
+            ReceivedEnd::Unpaid => return Ok((MemberEnd::Unpaid, AHEAD_US)),
             ReceivedEnd::Failed { code, message } => {
                 let [code, message] =
                     [code, message].map(|text| text.chars().take(FAILURE_CHARS_MAX).collect());

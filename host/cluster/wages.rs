@@ -53,8 +53,8 @@ impl MemberWages {
         (cost > earned).then(|| {
             format!(
                 "at the price of `{owner}`, 10^9 gas cost {cost} {}{how}, and the lane `{lane}` \
-                earns {earned}; lower `cluster.price_unit` or `cluster.price_max`, or raise the \
-                prices",
+                earns {earned}; raise the prices, or lower `cluster.price_unit`, \
+                `cluster.price_max` or `cluster.quorum_max`",
                 list.unit
             )
         })

@@ -41,6 +41,7 @@ impl Config {
             earlier_workloads: BTreeSet::new(),
             policy: Policy { placement, ..Policy::default() },
             policies: policies.collect(),
+            quorum_max: self.cluster.quorum_max,
         }
     }
 }

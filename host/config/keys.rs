@@ -36,7 +36,7 @@ const KEYS: &[(&str, &[&str])] = &[
             "private",
         ],
     ),
-    ("cluster", &["audit_one_in", "price_max", "price_unit", "quorum", "store"]),
+    ("cluster", &["audit_one_in", "price_max", "price_unit", "quorum", "quorum_max", "store"]),
     ("market", &["unit", "prices", "credit_price", "charge_timeouts", "shop"]),
     ("prices", &["window", "file", "provider_share_percent"]),
     (

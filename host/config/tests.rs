@@ -46,6 +46,7 @@ fn the_commented_file_shows_the_defaults() {
             cluster: ClusterConfig {
                 price_max: Some(100),
                 quorum: NonZeroU8::new(2),
+                quorum_max: NonZeroU8::new(3),
                 store: "https://s3.example.org/cluster".parse().ok(),
                 ..ClusterConfig::default()
             },

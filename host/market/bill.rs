@@ -4,7 +4,6 @@
 //! gas limit. A result is released only if the hold covers its whole charge.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use compute_base::digest::Digest;
 use compute_base::storage::StorageError;
@@ -24,9 +23,7 @@ pub struct Bill {
     lane: String,
     rates: Rates,
     input_bytes: u64,
-    /// Whether the buyer wants a new run even if the result is known.
-    is_rerun: AtomicBool,
-    /// Locked only while the ledger is.
+    /// Locked only while the ledger is, or alone.
     state: Mutex<BillState>,
 }
 
@@ -35,6 +32,10 @@ struct BillState {
     held: Money,
     /// Whether this may be the repeat of a run that its key has paid for. That needs no funds.
     is_prepaid: bool,
+    /// Whether the key has paid for the slice, but for another request.
+    reuses_key: bool,
+    /// Whether a result that the account has paid for costs a whole run again.
+    is_rerun: bool,
     /// The result that the hold covers.
     result: Option<BilledRun>,
     is_closed: bool,
@@ -46,8 +47,8 @@ impl Bill {
         let (lane, rates) = order.price_list.lane_of(job);
         let (lane, input_bytes) = (lane.to_owned(), job.input.bytes);
         let is_prepaid = order.totals.lock().is_repeat;
-        let state = Mutex::new(BillState { is_prepaid, ..BillState::default() });
-        let bill = Self { order, lane, rates, input_bytes, is_rerun: is_rerun.into(), state };
+        let state = Mutex::new(BillState { is_prepaid, is_rerun, ..BillState::default() });
+        let bill = Self { order, lane, rates, input_bytes, state };
         let Order { market, totals, .. } = &*bill.order;
         market.ledger.check()?;
         totals.lock().has_run = true;
@@ -68,9 +69,27 @@ impl Bill {
         if state.is_prepaid { u64::MAX } else { self.rates.gas_within(budget, self.input_bytes) }
     }
 
-    /// Notes that the buyer's policy needs a new run of a known job.
-    pub fn require_rerun(&self) {
-        self.is_rerun.store(true, Ordering::Relaxed);
+    /// Returns whether the key has paid for the slice, once that is [identified](Self::identify).
+    pub fn is_prepaid(&self) -> bool {
+        self.state.lock().is_prepaid
+    }
+
+    /// Returns whether this very order has paid for a result.
+    pub fn has_paid(&self, claim: &Digest) -> bool {
+        self.is_paid_by_order(&self.order.market.ledger.lock(), claim)
+    }
+
+    /// Notes that this request is no repeat of the one that its key may have paid for.
+    pub fn require_funds(&self) {
+        let mut state = self.state.lock();
+        state.reuses_key |= std::mem::take(&mut state.is_prepaid);
+    }
+
+    /// Charges in full for a result that the account has bought before. Requests that share the
+    /// first run of a job still pay for it once.
+    pub fn require_rerun(&self, claim: &Digest) {
+        let books = self.order.market.ledger.lock();
+        self.state.lock().is_rerun |= books.paid(&self.order.account, claim).is_some();
     }
 
     pub fn charges_timeouts(&self) -> bool {
@@ -99,7 +118,7 @@ impl Bill {
     pub fn cover(&self, claim: &Claim) -> Result<(), PaymentError> {
         let (mut books, mut state) = (self.order.market.ledger.lock(), self.state.lock());
         let run = self.run_of(claim);
-        let needed = self.charge(&books, &run).map_or(Money::ZERO, |(_, amount)| amount);
+        let needed = self.charge(&books, &state, &run).map_or(Money::ZERO, |(_, amount)| amount);
         self.hold(&mut books, &mut state, needed)?;
         state.result = Some(run);
         if let Some(keyed) = &self.order.keyed
@@ -115,7 +134,7 @@ impl Bill {
         self.close(|books, state| {
             let run = state.result.take()?;
             // Another request may have paid since the result was covered. That only lowers it.
-            self.charge(books, &run).map(|(kind, amount)| (kind, amount, run))
+            self.charge(books, state, &run).map(|(kind, amount)| (kind, amount, run))
         })
     }
 
@@ -126,7 +145,7 @@ impl Bill {
         self.identify(slice_id);
         self.close(|books, state| match state.result.take() {
             _ if self.order.market.is_stopping() => None,
-            Some(run) => self.charge(books, &run).map(|(kind, amount)| (kind, amount, run)),
+            Some(run) => self.charge(books, state, &run).map(|(kind, amount)| (kind, amount, run)),
             None if self.needed(books) > Money::ZERO => None,
             None if state.is_prepaid => None,
             None => (gas > 0).then(|| {
@@ -179,15 +198,24 @@ impl Bill {
     }
 
     /// Returns the charge for a result; `None` if this very order has paid for it.
-    fn charge(&self, books: &Books, run: &BilledRun) -> Option<(EntryKind, Money)> {
+    fn charge(
+        &self,
+        books: &Books,
+        state: &BillState,
+        run: &BilledRun,
+    ) -> Option<(EntryKind, Money)> {
         let full = self.rates.charge(run.gas, run.bytes);
         let paid = run.claim.filter(|claim| books.paid(&self.order.account, claim).is_some());
-        match (paid, &self.order.id) {
-            (Some(claim), Some(id)) if books.paid_by_order(id, &claim).is_some() => None,
-            (Some(_), _) if self.is_rerun.load(Ordering::Relaxed) => Some((EntryKind::Rerun, full)),
-            (Some(_), _) => Some((EntryKind::Repeat, self.rates.repeat(run.bytes))),
-            (None, _) => Some((EntryKind::Charge, full)),
+        match paid {
+            Some(claim) if !state.reuses_key && self.is_paid_by_order(books, &claim) => None,
+            Some(_) if state.is_rerun => Some((EntryKind::Rerun, full)),
+            Some(_) => Some((EntryKind::Repeat, self.rates.repeat(run.bytes))),
+            None => Some((EntryKind::Charge, full)),
         }
+    }
+
+    fn is_paid_by_order(&self, books: &Books, claim: &Digest) -> bool {
+        self.order.id.as_ref().is_some_and(|id| books.paid_by_order(id, claim).is_some())
     }
 
     fn hold(

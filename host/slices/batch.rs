@@ -18,11 +18,11 @@ use self::in_order::in_order;
 pub use self::ready::ReadySlice;
 use self::ready::slice_failure;
 use crate::base::binary::Binary;
-use crate::defaults::RunDefaults;
+use crate::defaults::{PolicyRefusal, RunDefaults};
 use crate::digest::Digest;
 use crate::job::{
-    Asset, LimitsChoice, NotASliceId, PolicyChoice, PolicyError, RunOptions, RunRequest, SlicePart,
-    Tenant, Workload,
+    Asset, LimitsChoice, NotASliceId, PolicyChoice, RunOptions, RunRequest, SlicePart, Tenant,
+    Workload,
 };
 use crate::modules::ModulesError;
 use crate::policy_warning::PolicyWarning;
@@ -190,7 +190,7 @@ pub enum BatchError {
     #[error(transparent)]
     Id(#[from] NotASliceId),
     #[error(transparent)]
-    Policy(#[from] PolicyError),
+    Policy(#[from] PolicyRefusal),
 }
 
 impl BatchError {

@@ -2,6 +2,7 @@
 //! open.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU8;
 
 use crate::digest::Digest;
 use crate::job::{
@@ -27,6 +28,26 @@ pub struct RunDefaults {
     pub policy: Policy,
     /// Policies by the names of tokens.
     pub policies: BTreeMap<String, PolicyChoice>,
+    /// The setting `cluster.quorum_max`.
+    pub quorum_max: Option<NonZeroU8>,
+}
+
+/// The reason why this node does not follow a policy.
+#[derive(Debug, thiserror::Error)]
+pub enum PolicyRefusal {
+    #[error(transparent)]
+    Impossible(#[from] PolicyError),
+    #[error("`quorum` is {quorum}; this node allows at most {max} (`cluster.quorum_max`)")]
+    QuorumMax { quorum: NonZeroU8, max: NonZeroU8 },
+}
+
+impl PolicyRefusal {
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::Impossible(error) => error.code(),
+            Self::QuorumMax { .. } => "malformed",
+        }
+    }
 }
 
 impl RunDefaults {
@@ -46,14 +67,18 @@ impl RunDefaults {
         tenant: &Tenant,
         choice: &PolicyChoice,
         runner: &WorkloadRunner,
-    ) -> Result<Policy, PolicyError> {
+    ) -> Result<Policy, PolicyRefusal> {
         choice.check()?;
         let mut policy = self.merged(tenant, choice);
         if !runner.has_cluster() && policy.quorum().is_some() {
             if choice.quorum.is_some() {
-                return Err(PolicyError::NoCluster);
+                return Err(PolicyError::NoCluster.into());
             }
             policy.placement = Placement::Here;
+        }
+        let raised = choice.quorum.filter(|it| Some(*it) > self.policy_of(tenant).quorum());
+        if let Some((quorum, max)) = raised.zip(self.quorum_max).filter(|(it, max)| it > max) {
+            return Err(PolicyRefusal::QuorumMax { quorum, max });
         }
         // A quorum and its owners can come from different sources.
         PolicyChoice::from(policy.clone()).check()?;

@@ -7,8 +7,8 @@ use axum::response::{IntoResponseParts, ResponseParts};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-use crate::defaults::RunDefaults;
-use crate::job::{Placement, Policy, PolicyChoice, PolicyError, Tenant};
+use crate::defaults::{PolicyRefusal, RunDefaults};
+use crate::job::{Placement, Policy, PolicyChoice, Tenant};
 use crate::runner::WorkloadRunner;
 use compute_interface::problem::HttpProblem;
 use compute_interface::terminal::print_error;
@@ -114,8 +114,8 @@ impl IntoResponseParts for PolicyWarning {
     }
 }
 
-impl From<PolicyError> for HttpProblem {
-    fn from(error: PolicyError) -> Self {
+impl From<PolicyRefusal> for HttpProblem {
+    fn from(error: PolicyRefusal) -> Self {
         Self::new(422, error.code(), error.to_string())
     }
 }

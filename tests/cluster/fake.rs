@@ -146,7 +146,7 @@ fn signed(proof: &SliceProof, key: &NodeKey) -> SliceProof {
 }
 
 impl GivenBatch {
-    /// Returns the job of a short slice without arguments and assets.
+    /// Returns the job of a short slice.
     fn job_of(&self, slice: &Value) -> Job {
         let field = |name: &str| self.head[name].clone();
         let contents: Vec<Blob> = from_value(field("contents")).unwrap();
@@ -156,10 +156,12 @@ impl GivenBatch {
         world.input_name = slice["input_name"].as_str().unwrap().to_owned();
         let limits = from_value(field("limits")).unwrap();
         let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
-        settings.job(
+        let job = settings.job(
             field("workload").as_str().unwrap(),
             from_value(field("module")).unwrap(),
             input,
-        )
+        );
+        let (args, assets) = (from_value(field("args")), from_value(field("assets")));
+        Job { args: args.unwrap(), assets: assets.unwrap(), ..job }
     }
 }

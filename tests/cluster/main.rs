@@ -20,6 +20,7 @@ mod selling;
 mod servers;
 mod signatures;
 mod store;
+mod wages;
 mod windows;
 mod withdrawal;
 

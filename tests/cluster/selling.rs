@@ -17,13 +17,13 @@ fn of_manual(page: &str, first: &str, end: &str) -> String {
 }
 
 #[track_caller]
-fn succeeds(here: &Workplace, line: &str) -> Ran {
+pub fn succeeds(here: &Workplace, line: &str) -> Ran {
     let ran = here.run(line);
     assert_eq!(ran.code, 0, "{ran:?}");
     ran
 }
 
-fn seller_of_copies(server: &NatsServer, members: usize) -> Seller {
+pub fn seller_of_copies(server: &NatsServer, members: usize) -> Seller {
     let seller = Seller::started_by(|here| {
         here.file("copy.wat", COPY);
         succeeds(here, "module add copy.wat --name copy");
@@ -35,7 +35,7 @@ fn seller_of_copies(server: &NatsServer, members: usize) -> Seller {
     seller
 }
 
-fn restarted(seller: Seller, server: &NatsServer) -> Seller {
+pub fn restarted(seller: Seller, server: &NatsServer) -> Seller {
     let here = seller.node.here.clone();
     assert_eq!(seller.node.stop(), 0);
     Seller { node: serve(&here, &server.url()), ..seller }
@@ -211,28 +211,6 @@ async fn a_withdrawn_task_gives_its_proof_but_no_output() {
 }
 
 #[test]
-fn a_stored_result_earns_again_only_as_a_rerun() {
-    let Some(server) = NatsServer::start() else { return };
-    let _members = ["anna", "bob"].map(|owner| Member::at_price(owner, &server, "1"));
-    let seller = seller_of_copies(&server, 2);
-    let buy = |seller: &Seller, policy: &str| {
-        let order = format!("POST /v1/slices?module=copy{policy}");
-        assert_eq!(seller.send(&order, &[("accept", "application/octet-stream")], "a").text(), "a");
-    };
-    buy(&seller, "");
-    assert!(!seller.node.has_logged("10^9 gas cost"));
-    buy(&seller, "&quorum=2");
-    wait_until("the warning", || seller.node.has_logged("in a quorum of 2"));
-    let earned = seller.balances()["owner:anna"];
-
-    let seller = restarted(seller, &server);
-    wait_for_members(&seller.node, 2);
-    (0..2).for_each(|_| buy(&seller, "&quorum=2"));
-    assert_eq!(seller.kinds(), ["deposit", "charge", "rerun", "repeat", "repeat"]);
-    assert_eq!(seller.balances()["owner:anna"], earned);
-}
-
-#[test]
 fn another_run_confirms_a_withdrawn_result() {
     let Some(server) = NatsServer::start() else { return };
     let _members = ["anna", "bob"].map(|owner| Member::of(owner, &server));
@@ -247,4 +225,37 @@ fn another_run_confirms_a_withdrawn_result() {
     run("here=true&no_cache=true");
     succeeds(&seller.node.here, "cluster expel bob");
     assert_eq!(seller.send(&output, &[], "").text(), "a");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_withdrawn_reduce_job_can_be_disputed_from_its_downloads() {
+    let Some(server) = NatsServer::start() else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        let (seller, buyer) = (seller_of_copies(&server, 1), Workplace::new());
+        let book = "1\n".repeat(700) + &"2\n".repeat(700);
+        let order = "POST /v1/splits?module=copy&reduce=copy&split_bytes=1500";
+        let task = seller.send(order, &[("prefer", "respond-async")], &book).json();
+        let get = |path: &str| seller.send(&format!("GET {path}"), &[], "");
+        let status = || get(task["status"].as_str().unwrap()).json();
+        wait_until("its end", || status()["state"] == "done");
+        assert!(status()["reason"].is_null());
+        succeeds(&seller.node.here, "cluster expel mallory");
+
+        let status = status();
+        assert!(status["reason"].is_string());
+        let path = |field: &str| status[field].as_str().unwrap();
+        for (field, file) in [("output", "book.output"), ("part_outputs", "book.parts")] {
+            assert_eq!(get(path(field)).status(), 410);
+            buyer.file(file, get(&format!("{}?withdrawn=true", path(field))).body);
+        }
+        buyer.file("book.proof", get(path("proof")).body);
+        buyer.file("book", book);
+        buyer.file("copy.wat", COPY);
+        let invitation = succeeds(&seller.node.here, "token invite shop").stdout;
+        succeeds(&buyer, &format!("remote add studio {}", invitation.trim()));
+        succeeds(&buyer, "account dispute book.proof book --module copy.wat --on studio");
+        assert_eq!(seller.figure("balance"), money("10"), "{:?}", seller.kinds());
+    });
+    lies.abort();
 }

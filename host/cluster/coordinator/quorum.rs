@@ -52,7 +52,9 @@ impl Coordinator {
         let (owner, mut result) = match self.run_copy(contents.clone(), None).await {
             MemberEnd::Ran { owner, result } => (owner, result),
             // A member's clock is not trusted. If this node runs the slice, its own clock decides.
-            MemberEnd::Deadline | MemberEnd::Declined => return ClusterAnswer::Declined,
+            MemberEnd::Deadline | MemberEnd::Unpaid | MemberEnd::Declined => {
+                return ClusterAnswer::Declined;
+            }
         };
         if !self.passes_audit(&contents, &mut result).await {
             self.judge(&contents, Results::from([(owner, result)])).await;
@@ -74,6 +76,7 @@ impl Coordinator {
                     MemberEnd::Ran { owner, result } => drop(results.insert(owner, result)),
                     // Members of other owners may be faster, or more honest.
                     MemberEnd::Deadline => was_late = true,
+                    MemberEnd::Unpaid => return ClusterAnswer::Declined,
                     MemberEnd::Declined if was_late => return ClusterAnswer::Deadline,
                     MemberEnd::Declined => return ClusterAnswer::TooFewOwners,
                 }
@@ -106,7 +109,8 @@ impl Coordinator {
             module: contents.job.module,
             abi_revision: self.revisions.needed_by(&contents).await,
             contents: contents.fetched_digests(),
-            has_allowance: contents.gas_allowed.is_some(),
+            // A quorum may need members of 0.5.0, which ignore an allowance.
+            has_allowance: contents.gas_allowed.is_some() && copy.is_none(),
             is_long: false,
             group: contents.group(),
             inline_bytes: if bytes <= SHORT_BYTES { bytes } else { 0 },

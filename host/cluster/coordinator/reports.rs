@@ -194,7 +194,7 @@ impl Coordinator {
                     match ended {
                         MemberEnd::Deadline => counts.deadline += 1,
                         MemberEnd::Ran { .. } => counts.proved += 1,
-                        MemberEnd::Declined => {}
+                        MemberEnd::Unpaid | MemberEnd::Declined => {}
                     }
                     drop(counts);
                     if fleet.finish(&batch, member, slice, took).is_some() {

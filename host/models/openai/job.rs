@@ -19,6 +19,7 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
 use compute_interface::spool::BodySpool;
 use compute_sandbox::WorldSettings;
+use compute_slices::defaults::PolicyRefusal;
 use compute_slices::job::{
     Allowance, JobSpec, LimitsChoice, Placement, Policy, PolicyChoice, RunOptions, RunRequest,
     RunSettings, Slice, Workload,
@@ -53,7 +54,7 @@ pub async fn warn_of_policy(
     request: Request,
     next: Next,
 ) -> Result<Response, HttpProblem> {
-    choice.check()?;
+    choice.check().map_err(PolicyRefusal::from)?;
     let reason = "this route uses no members; `/v1/slices` and `node infer` do";
     let defaults = &service.slices.defaults;
     let warning = PolicyWarning::of_local_job(defaults, &caller.tenant, &choice, reason);

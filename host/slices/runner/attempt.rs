@@ -32,6 +32,7 @@ impl WorkloadRunner {
         let caller = CancelOnDrop::default();
         let runtime = Handle::current();
         let (placement, mut was_declined) = (placement_of(&request)?, false);
+        let (mut needs_count, mut is_counted) = (false, false);
         loop {
             let cluster = self.0.cluster.get();
             let can_leave = || {
@@ -39,7 +40,8 @@ impl WorkloadRunner {
                     && !was_declined
                     && cluster.is_some_and(|cluster| cluster.is_ready_for(&request))
             };
-            let place = RunPlace::of(placement, can_leave());
+            let place =
+                if needs_count { RunPlace::Count } else { RunPlace::of(placement, can_leave()) };
             let (reply, step) = oneshot::channel();
             let (core, attempt, runtime) = (self.0.clone(), request.clone(), runtime.clone());
             let control = RunControl {
@@ -81,7 +83,8 @@ impl WorkloadRunner {
             drop(queued);
             let step = match (step, cluster) {
                 (RunStep::Cluster(step), Some(cluster)) => {
-                    step.finish(self.0.clone(), &**cluster, progress, bill.as_deref()).await
+                    step.finish(self.0.clone(), &**cluster, progress, bill.as_deref(), is_counted)
+                        .await
                 }
                 (step, _) => Some(step),
             };
@@ -91,6 +94,8 @@ impl WorkloadRunner {
                 None | Some(RunStep::Cluster(_)) => {
                     was_declined = cluster.is_some_and(|cluster| cluster.is_ready_for(&request));
                 }
+                Some(RunStep::Uncounted) => needs_count = true,
+                Some(RunStep::Counted) => (needs_count, is_counted) = (false, true),
                 Some(RunStep::Contradicted { id, new }) => {
                     let (core, request) = (self.0.clone(), request.clone());
                     let settled = blocking(move || core.settle_contradiction(&request, id, new));
@@ -115,7 +120,7 @@ impl WorkloadRunner {
 impl RunnerCore {
     /// Returns the threads for an attempt that runs no guest here.
     fn dispatch_for(&self, place: RunPlace) -> Option<&DispatchThreads> {
-        self.dispatch.get().filter(|_| place != RunPlace::Here)
+        self.dispatch.get().filter(|_| matches!(place, RunPlace::Elsewhere | RunPlace::Nowhere))
     }
 }
 
@@ -190,9 +195,15 @@ fn run_step(
             return drop(reply.send(step));
         }
     };
+    // An order pays for a result once, so it gets one run of members.
+    let is_reusable = |answer: &RunAnswer| {
+        let has_paid = |bill: &Bill| bill.has_paid(&answer.result.proof.claim_digest());
+        *reuse == Reuse::Allowed
+            || place == RunPlace::Elsewhere && bill.as_deref().is_some_and(has_paid)
+    };
     // Before a result is sent, the run is removed from the list of active runs.
     let known = match reply.core.known(&key, &job, job_digest) {
-        Ok(Some(answer)) if *reuse == Reuse::Allowed && answer.result.is_enough_for(policy) => {
+        Ok(Some(answer)) if is_reusable(&answer) && answer.result.is_enough_for(policy) => {
             drop(active);
             let answer = reply.core.for_clients(answer);
             return reply.send(Ok(answer));
@@ -204,8 +215,9 @@ fn run_step(
         }
     };
     let result = match place {
-        RunPlace::Here => {
-            let link = CallerLink { control, listener: active.progress().listener() };
+        RunPlace::Here | RunPlace::Count => {
+            let listener = active.progress().listener().filter(|_| place == RunPlace::Here);
+            let link = CallerLink { control, listener };
             let execute = || reply.core.execute(request, link, id, opened, job);
             let (result, log) = with_timeout_log(execute);
             active.progress().keep_timeout_log(log);
@@ -214,12 +226,23 @@ fn run_step(
         RunPlace::Nowhere => Err(RunError::TooFewOwners),
         RunPlace::Elsewhere => {
             drop(active);
+            let is_withdrawn =
+                bill.map_or(Ok(false), |_| reply.core.withdraw_if_suspect(tenant, &id));
             let run = ClusterRun { request: request.clone(), id, job, slice: opened.slice };
-            return reply.hand_over(run, known);
+            return match is_withdrawn {
+                Ok(is_withdrawn) => reply.hand_over(run, known, is_withdrawn),
+                Err(error) => reply.send(Err(error.into())),
+            };
         }
     };
     drop(active);
     match result {
+        Ok(result) if place == RunPlace::Count => {
+            match bill.map_or(Ok(()), |bill| bill.extend(result.claim().gas())) {
+                Ok(()) => reply.retry(RunStep::Counted),
+                Err(error) => reply.send(Err(error.into())),
+            }
+        }
         Ok(result) => reply.persist_and_send(result.into(), known, bill.as_deref()),
         Err(error) => reply.send(Err(error)),
     }

@@ -110,6 +110,8 @@ impl DispatchThreads {
 pub enum RunPlace {
     Here,
     Elsewhere,
+    /// This node runs a job of a quorum only to count its gas for the bill.
+    Count,
     /// The run needs other machines, and there are none.
     Nowhere,
 }
@@ -127,10 +129,11 @@ impl RunPlace {
 
 impl PendingReply {
     /// Leaves the run to another machine. The caller's task waits for it, without a thread.
-    pub fn hand_over(self, run: ClusterRun, known: Option<RunAnswer>) {
+    pub fn hand_over(self, run: ClusterRun, known: Option<RunAnswer>, is_replacement: bool) {
         let Self { core, leader, reply, pins, .. } = self;
         drop(core);
-        drop(reply.send(RunStep::Cluster(Box::new(ClusterStep { run, leader, known, pins }))));
+        let step = ClusterStep { run, leader, known, is_replacement, pins };
+        drop(reply.send(RunStep::Cluster(Box::new(step))));
     }
 }
 
@@ -171,55 +174,73 @@ pub struct ClusterStep {
     pub leader: Leader<ResultKey, RunAnswer>,
     /// The earlier result, if the caller wants another run.
     pub known: Option<RunAnswer>,
+    /// Whether a buyer's earlier result is withdrawn, which is not that buyer's fault.
+    is_replacement: bool,
     pins: Vec<Arc<Digest>>,
 }
 
 impl ClusterStep {
-    /// Lets `cluster` do the run. Returns `None` if this node must do it.
+    /// Lets `cluster` do the run. Returns `None` if this node must do it. `is_counted` says
+    /// that the bill holds the gas of the whole run.
     pub async fn finish(
         self,
         core: Arc<RunnerCore>,
         cluster: &dyn ClusterRunner,
         progress: &RunProgress,
         bill: Option<&Bill>,
+        is_counted: bool,
     ) -> Option<RunStep> {
-        let Self { run, leader, known, pins } = self;
+        let Self { run, leader, known, is_replacement, pins } = self;
         let failed = |error| Some(RunStep::Done(Err(error)));
         let file_name = run.request.slice.file_name();
         // This node cannot take over the run of a quorum.
         let is_single = run.request.options.policy.placement == Placement::Anywhere;
-        if let Some(bill) = bill.filter(|_| !is_single && known.is_some()) {
-            bill.require_rerun();
+        let (tenant, id) = leader.key().clone();
+        if let Some(bill) = bill {
+            bill.identify(id.as_str());
+            match known {
+                _ if !bill.is_prepaid() => {}
+                _ if is_single => return None,
+                // The key's earlier request was content with less.
+                Some(_) => bill.require_funds(),
+                None => tracing::warn!(
+                    "a quorum repeats `{id}` at the seller's cost: its proof was withdrawn, or \
+                    `store.proofs_max` is too low for the orders of a day"
+                ),
+            }
         }
-        let answer = match bill.map(Bill::gas_allowed) {
-            Some(gas) if is_single && gas < run.job.limits.gas => cluster.run_within(run, gas),
+        // A stopped run has no proof to dispute, so only this node's own count may charge for it.
+        let uncounted = bill.filter(|_| !is_counted);
+        let count_here = || (!is_single).then_some(RunStep::Uncounted);
+        let answer = match uncounted.map(Bill::gas_allowed) {
+            Some(gas) if gas < run.job.limits.gas => cluster.run_within(run, gas),
             _ => cluster.run(run),
         };
         let result = match answer.await {
             ClusterAnswer::Ran(result) => result,
-            ClusterAnswer::Deadline => return failed(SandboxError::Deadline.into()),
             ClusterAnswer::TooFewOwners => return failed(RunError::TooFewOwners),
+            _ if uncounted.is_some() => return count_here(),
+            ClusterAnswer::Deadline => return failed(SandboxError::Deadline.into()),
             ClusterAnswer::Declined => return None,
         };
-        let (tenant, id) = leader.key().clone();
         let gas = result.proof.claim().gas();
-        // A stopped run has no proof to dispute, so only this node's own count may charge for it.
-        if let Some(bill) = bill.filter(|_| is_single) {
-            bill.identify(id.as_str());
-            if gas > bill.gas_allowed() || bill.extend(gas).is_err() {
-                return None;
-            }
+        if uncounted.is_some_and(|bill| gas > bill.gas_allowed() || bill.extend(gas).is_err()) {
+            return count_here();
         }
         let owners = Vec::from_iter(result.pay.iter().map(|pay| pay.owner.clone()));
         let is_suspect = || !owners.is_empty() && owners.iter().all(|it| cluster.has_expelled(it));
         if is_suspect() {
             return None;
         }
+        // Members earn for each run.
+        if let Some(bill) = bill.filter(|_| !is_replacement) {
+            bill.require_rerun(&result.proof.claim_digest());
+        }
         let (reply, step) = oneshot::channel();
         let reply = PendingReply { core: core.clone(), leader, reply, pins, file_name };
         reply.persist_and_send(result.into(), known, bill);
         let Ok(step) = step.await else { return failed(RunError::Lost) };
-        if let RunStep::Done(_) = step {
+        if matches!(step, RunStep::Done(_)) && !is_counted {
             progress.gas_counter().store(gas, Ordering::Relaxed);
         }
         // An expulsion has missed a result that was not stored yet.

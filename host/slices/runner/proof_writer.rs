@@ -56,6 +56,13 @@ impl PendingReply {
         let _ = reply.send(RunStep::Done(result));
     }
 
+    /// Ends the single flight without a result, and tells the caller why it needs another attempt.
+    pub(super) fn retry(self, step: RunStep) {
+        let Self { core, leader, reply, .. } = self;
+        drop((core, leader));
+        drop(reply.send(step));
+    }
+
     /// Signs a result, also that of another machine, makes its proof durable, then sends it.
     /// If there already is a proof, the new one must make the same claim. A result that `bill`
     /// does not cover is discarded, because a stored one could be read for free.
@@ -66,14 +73,12 @@ impl PendingReply {
         bill: Option<&Bill>,
     ) {
         if known.as_ref().is_some_and(|known| known.result.claim() != result.claim()) {
-            let Self { core, leader, reply, .. } = self;
-            let (_, id) = leader.key().clone();
-            drop((core, leader));
+            let (_, id) = self.leader.key().clone();
             let new = match result {
                 FinishedResult::Own(_) => None,
                 FinishedResult::Cluster(result) => Some(Box::new(result)),
             };
-            return drop(reply.send(RunStep::Contradicted { id, new }));
+            return self.retry(RunStep::Contradicted { id, new });
         }
         if let Some(Err(error)) = bill.map(|bill| bill.cover(result.claim())) {
             return self.send(Err(error.into()));
