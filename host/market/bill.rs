@@ -100,7 +100,7 @@ impl Bill {
     pub fn identify(&self, slice_id: &str) {
         let books = self.order.market.ledger.lock();
         let mut state = self.state.lock();
-        let is_paid = |id: &String| books.has_order_paid_slice(id, slice_id);
+        let is_paid = |id: &String| books.has_order_paid_slice(&self.order.account, id, slice_id);
         state.is_prepaid = state.is_prepaid && self.order.id.as_ref().is_some_and(is_paid);
     }
 
@@ -215,7 +215,10 @@ impl Bill {
     }
 
     fn is_paid_by_order(&self, books: &Books, claim: &Digest) -> bool {
-        self.order.id.as_ref().is_some_and(|id| books.paid_by_order(id, claim).is_some())
+        self.order
+            .id
+            .as_ref()
+            .is_some_and(|id| books.paid_by_order(&self.order.account, id, claim).is_some())
     }
 
     fn hold(

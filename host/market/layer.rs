@@ -48,7 +48,8 @@ pub async fn order_layer(
         return Err(HttpProblem::new(409, "price_list_changed", detail));
     }
     let id_of = |key: &str| format!("{}/{key}", order.token);
-    let is_stopped = |key: &str| market.ledger.lock().charges_of(&id_of(key)).is_stopped;
+    let is_stopped =
+        |key: &str| market.ledger.lock().charges_of(&order.account, &id_of(key)).is_stopped;
     let identity = stand_ins.identify(&pools, &caller.tenant, &mut request, is_stopped).await?;
     let id = identity.as_ref().map(|identity| id_of(&identity.key));
     let keyed = id.as_ref().map(|id| KeyedRequest {

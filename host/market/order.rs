@@ -92,21 +92,20 @@ impl Market {
         tenant: &Tenant,
         id: String,
     ) -> Result<Option<Arc<Order>>, StorageError> {
+        let present = self.new_order(tenant);
         let books = self.ledger.lock();
         let accepted = books.accepted(&id);
         let list = accepted.as_ref().and_then(|order| books.price_list(order.price_list).cloned());
-        let spent = books.charges_of(&id).amount;
-        // After a failed read, missing terms do not mean that there are none.
-        let read = self.ledger.check();
-        drop(books);
         let order = match accepted.zip(list) {
             Some((AcceptedOrder { account, cost_max, .. }, list)) => {
                 Some(Order { cost_max, ..self.order(tenant, account, Arc::new(list)) })
             }
-            None => self.new_order(tenant),
+            None => present,
         };
         let Some(order) = order else { return Ok(None) };
-        read?;
+        let spent = books.charges_of(&order.account, &id).amount;
+        // After a failed read, missing terms do not mean that there are none.
+        self.ledger.check()?;
         order.totals.lock().spent = spent;
         Ok(Some(Arc::new(Order { id: Some(id), ..order })))
     }
@@ -123,10 +122,13 @@ impl Market {
     }
 
     /// Returns the charges of a task or a video so far; `None` if it is free.
-    pub fn cost_of(&self, id: &str) -> Option<Money> {
+    pub fn cost_of(&self, tenant: &Tenant, id: &str) -> Option<Money> {
+        let present = self.account_of(tenant);
         let books = self.ledger.lock();
-        let cost = books.charges_of(id).amount;
-        (cost > Money::ZERO || books.accepted(id).is_some()).then_some(cost)
+        match books.accepted(id) {
+            Some(order) => Some(books.charges_of(&order.account, id).amount),
+            None => Some(books.charges_of(&present?, id).amount).filter(|it| *it > Money::ZERO),
+        }
     }
 
     fn order(self: &Arc<Self>, tenant: &Tenant, account: Account, list: Arc<PriceList>) -> Order {
@@ -156,7 +158,7 @@ impl Order {
         let repeat = self.keyed.as_ref().zip(self.id.as_ref()).filter(|_| totals.is_repeat);
         let Some((keyed, id)) = repeat else { return totals.spent };
         let claims = keyed.repeated_claims.lock();
-        claims.iter().filter_map(|claim| books.paid_by_order(id, claim)).sum()
+        claims.iter().filter_map(|claim| books.paid_by_order(&self.account, id, claim)).sum()
     }
 
     /// Notes that a stream has begun which its client never repeats, unless that has a key.
@@ -179,7 +181,7 @@ impl Order {
         let Some((keyed, id)) = self.keyed.as_ref().zip(self.id.as_ref()) else { return Ok(false) };
         let wait = async || {
             let turn = keyed.key.turn().await;
-            let charges = self.market.ledger.lock().charges_of(id);
+            let charges = self.market.ledger.lock().charges_of(&self.account, id);
             let cost = charges.amount;
             let is_repeat = cost > Money::ZERO;
             *self.totals.lock() = OrderTotals { spent: cost, is_repeat, ..Default::default() };

@@ -157,7 +157,7 @@ impl<K: TaskKind> Queue<K> {
         Ok(self.kind.read(tenant, id)?.and_then(|known| {
             let phase = phase.or_else(|| known.ending.clone().map(TaskPhase::Ended))?;
             let shortfall = self.shortfall(id, &phase);
-            Some(TaskStatus { id: *id, known, shortfall, cost: self.cost(id), phase })
+            Some(TaskStatus { id: *id, known, shortfall, cost: self.cost(tenant, id), phase })
         }))
     }
 
@@ -167,8 +167,8 @@ impl<K: TaskKind> Queue<K> {
         self.runner.market().filter(|_| waits)?.shortfall(&id.to_string())
     }
 
-    pub(crate) fn cost(&self, id: &TaskId) -> Option<Money> {
-        self.runner.market()?.cost_of(&id.to_string())
+    pub(crate) fn cost(&self, tenant: &Tenant, id: &TaskId) -> Option<Money> {
+        self.runner.market()?.cost_of(tenant, &id.to_string())
     }
 
     /// Returns the tasks that have not ended and whose tenant `is_wanted`, newest first.

@@ -65,13 +65,13 @@ enum IndexKey<'a> {
     /// A [`PaidResult`].
     Paid(&'a Account, &'a Digest),
     /// The amount that an order has paid for a claim, and the time.
-    PaidByOrder(&'a str, &'a Digest),
+    PaidByOrder(&'a Account, &'a str, &'a Digest),
     /// That time by slice id, which is known before the run; only for an order with a key.
-    PaidSlice(&'a str, &'a str),
+    PaidSlice(&'a Account, &'a str, &'a str),
     /// The offset of the terms of a task or a video.
     Accepted(&'a str),
     /// An [`OrderCharges`], and the time of the first.
-    Charges(&'a str),
+    Charges(&'a Account, &'a str),
     /// A [`ManualEntry`].
     Reference(&'a Account, EntryKind, &'a str),
     /// The number of earnings that a dispute of a claim would reverse.
@@ -179,16 +179,21 @@ impl Books {
     fn apply_order(&mut self, entry: &LedgerEntry) {
         let Some(run) = &entry.run else { return };
         let Some(id) = &run.order else { return };
-        let key = IndexKey::Charges(id);
+        // The name of a token, and so an id, can pass to another account.
+        let account = &entry.from;
+        let key = IndexKey::Charges(account, id);
         let now = IndexRow::of_number(entry.time_unix_ms);
         let mut charges = self.order_row(id, &key, entry.time_unix_ms).unwrap_or(now);
         charges.amount += entry.amount;
         charges.mark |= u8::from(entry.kind == EntryKind::Stopped);
         self.index.put(&key, charges);
         let Some(claim) = &run.claim else { return };
-        self.index.put(&IndexKey::PaidByOrder(id, claim), IndexRow { amount: entry.amount, ..now });
+        self.index.put(
+            &IndexKey::PaidByOrder(account, id, claim),
+            IndexRow { amount: entry.amount, ..now },
+        );
         if key_of_order(id).is_some() {
-            self.index.put(&IndexKey::PaidSlice(id, &run.slice_id), now);
+            self.index.put(&IndexKey::PaidSlice(account, id, &run.slice_id), now);
         }
     }
 
@@ -246,16 +251,17 @@ impl Books {
         Some(PaidResult { amount: row.amount, ruling })
     }
 
-    pub fn paid_by_order(&self, id: &str, claim: &Digest) -> Option<Money> {
-        Some(self.order_row(id, &IndexKey::PaidByOrder(id, claim), system_clock())?.amount)
+    pub fn paid_by_order(&self, account: &Account, id: &str, claim: &Digest) -> Option<Money> {
+        Some(self.order_row(id, &IndexKey::PaidByOrder(account, id, claim), system_clock())?.amount)
     }
 
-    pub fn has_order_paid_slice(&self, id: &str, slice_id: &str) -> bool {
-        self.order_row(id, &IndexKey::PaidSlice(id, slice_id), system_clock()).is_some()
+    pub fn has_order_paid_slice(&self, account: &Account, id: &str, slice_id: &str) -> bool {
+        self.order_row(id, &IndexKey::PaidSlice(account, id, slice_id), system_clock()).is_some()
     }
 
-    pub fn charges_of(&self, id: &str) -> OrderCharges {
-        let row = self.order_row(id, &IndexKey::Charges(id), system_clock()).unwrap_or_default();
+    pub fn charges_of(&self, account: &Account, id: &str) -> OrderCharges {
+        let row =
+            self.order_row(id, &IndexKey::Charges(account, id), system_clock()).unwrap_or_default();
         OrderCharges { amount: row.amount, is_stopped: row.mark != 0 }
     }
 

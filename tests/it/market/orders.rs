@@ -154,6 +154,26 @@ fn a_reused_key_states_the_cost_of_each_result() {
     assert_eq!([cost(1), cost(9)], [first, second]);
 }
 
+#[test]
+fn the_orders_of_a_forgotten_token_do_not_pass_to_another_account() {
+    let mut seller = Seller::new();
+    let mut costs = Vec::new();
+    for account in ["first", "second"] {
+        let here = &seller.node.here;
+        here.run("token forget till").output();
+        seller.bearer = new_bearer(here, &format!("till --permission run --account {account}"));
+        here.run(&format!("account deposit {account} 1 --reference a")).output();
+        let capped = [("idempotency-key", "capped"), ("cost-max", "0.002")];
+        assert_eq!(seller.send("POST /v1/slices?module=endless", &capped, "a").status(), 402);
+        let of_run = seller.send(RUN, &[KEY], "a").headers["slice-cost"].clone();
+        let task = seller.send(RUN, &[KEY, ("prefer", "respond-async")], "b").task_path();
+        let status = || seller.send(&format!("GET {task}"), &[], "").json();
+        wait_until("its end", || status()["state"] == "done");
+        costs.push((of_run, money(status()["cost"].as_str().unwrap())));
+    }
+    assert_eq!(costs[0], costs[1]);
+}
+
 fn leave_after(words: &str, client: TcpStream) -> String {
     leave_later(words, Duration::ZERO, client)
 }

@@ -134,7 +134,7 @@ impl TaskSubscription {
                 (TaskPhase::Running { .. }, TaskPhase::Running { .. })
             );
             self.status.shortfall = self.service.queue.shortfall(&self.status.id, &phase);
-            self.status.cost = self.service.queue.cost(&self.status.id);
+            self.status.cost = self.service.queue.cost(&self.tenant, &self.status.id);
             self.status.phase = phase;
             if !has_progress {
                 return Some(());
