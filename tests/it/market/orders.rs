@@ -155,7 +155,7 @@ fn a_reused_key_states_the_cost_of_each_result() {
 }
 
 #[test]
-fn the_orders_of_a_forgotten_token_do_not_pass_to_another_account() {
+fn an_order_does_not_pass_to_another_account() {
     let mut seller = Seller::new();
     let mut costs = Vec::new();
     for account in ["first", "second"] {
