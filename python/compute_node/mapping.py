@@ -72,7 +72,9 @@ def run_files(
     def run_item(item: Item) -> Result:
         if item.target is None or item.proof is None:
             return run_slice(own, guest, item.file, None, True, job)
-        result = find_result(own, order, item.file, item.target, item.proof)
+        result = None
+        if not job.get("no_cache"):
+            result = find_result(own, order, item.file, item.target, item.proof)
         if result is None:
             if item.named and is_same_file(item.target, item.named):
                 item.named.unlink()

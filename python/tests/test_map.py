@@ -49,6 +49,14 @@ class MapTest(NodeTest):
             logged = self.node.map("tour", files[:1], out=self.here / "logged", args="log")
             self.assertEqual(logged[0].log, "a line\n")
 
+    def test_no_cache_skips_no_result(self) -> None:
+        files, out = self.write_files(2), self.here / "out"
+        self.node.map("echo", files, out=out)
+        before = self.results()
+        self.node.map("echo", files, out=out, no_cache=True)
+        self.assertEqual(self.results().keys(), before.keys())
+        self.assertFalse(self.results().items() & before.items())
+
     def test_a_result_is_skipped_only_if_it_is_of_this_job(self) -> None:
         files, out = self.write_files(5), self.here / "out"
         self.node.map("echo", files, out=out)
