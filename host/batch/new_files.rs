@@ -9,9 +9,9 @@
 use std::cell::{OnceCell, RefCell};
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::fs::{self, File, Metadata, OpenOptions, Permissions};
+use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -52,7 +52,7 @@ pub struct NewFiles {
     remedy: &'static str,
     /// Time of the entries in the archives, in seconds since 1970.
     time_s: u64,
-    /// The widest mode of a file.
+    /// The widest mode of a file or a new directory.
     mode_max: u32,
 }
 
@@ -105,7 +105,8 @@ impl NewFiles {
         self
     }
 
-    /// Closes each file to other users, whatever the umask and the file that it replaces.
+    /// Closes each file and each new directory to other users, whatever the umask and the file that
+    /// it replaces.
     #[must_use]
     pub fn private_if(mut self, is_private: bool) -> Self {
         if is_private {
@@ -170,13 +171,18 @@ impl NewFiles {
         occupant.map(drop).with_context(|| format!("cannot write `{}`", path.display()))
     }
 
+    /// Creates a directory and those above it, unless they exist.
+    pub fn create_directory(&self, path: &Path) -> io::Result<()> {
+        DirBuilder::new().recursive(true).mode(self.mode_max).create(path)
+    }
+
     /// Creates a file that [`NewFiles::place`] moves to `path` when it is finished.
     pub fn begin(&self, path: &Path) -> anyhow::Result<NamedTempFile> {
         let (shown, remedy) = (path.display(), self.remedy);
         // The move would replace a link such as `/dev/stdout`.
         ensure!(!is_stream(path), "cannot write `{shown}`: it is a pipe or a device; {remedy}");
         let directory = directory_of(path);
-        fs::create_dir_all(directory)
+        self.create_directory(directory)
             .and_then(|()| temporary(self.mode_max).tempfile_in(directory))
             .with_context(|| format!("cannot write `{shown}`"))
     }

@@ -9,7 +9,7 @@ use anyhow::ensure;
 use parking_lot::Mutex;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
-use crate::files::has_extension;
+use crate::files::{has_extension, walk};
 use crate::report::fault;
 use compute_agents::known::KnownProgram;
 use compute_agents::{Runtimes, StoredRuntime, python_data};
@@ -300,6 +300,25 @@ impl JobParts {
             .or_else(|| self.trees.asset_of(digest))
             .or_else(|| self.models.asset_of(digest))
             .or_else(|| self.kept.text_of_anyone(digest).map(Asset::new))
+    }
+
+    /// Returns the user's files that have the part with this digest. A tree has all its entries.
+    pub(crate) fn sources_of(&self, digest: &Digest) -> anyhow::Result<Vec<PathBuf>> {
+        let GivenParts { modules, module_names, .. } = &self.given;
+        let opened = self.opened.lock();
+        let assets = opened.iter().map(|(path, asset)| (path, asset.digest()));
+        let modules = module_names.iter().zip(modules.iter().map(|guest| guest.digest));
+        let mut sources = Vec::new();
+        for (path, _) in assets.chain(modules).filter(|(_, it)| it == digest) {
+            if path.is_dir() {
+                let entries = walk(path)?.into_iter().filter(|(_, kind)| !kind.is_symlink());
+                sources.extend(entries.map(|(name, _)| path.join(name)));
+            }
+            if self.models.asset_at(path).is_none() {
+                sources.push(path.clone());
+            }
+        }
+        Ok(sources)
     }
 
     /// Returns the arguments of a job. Those of the user must be the right ones.

@@ -1,6 +1,6 @@
 //! `Disclosure`: tells the sender of a pack or a page what it has.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -31,6 +31,8 @@ impl EnvironmentArgs {
 pub struct Disclosure {
     /// `pack` or `page`.
     pub noun: &'static str,
+    /// The files and directories that the command line names.
+    pub named: Vec<PathBuf>,
     pub has_chosen_environment: bool,
     pub has_chosen_hidden: bool,
     /// The files of a pack have neither their modes, nor the rules of git.
@@ -42,17 +44,15 @@ pub struct DisclosedFiles {
     pub listing: String,
     /// The ignored and the private files of each session, for `--json`.
     pub sensitive: Vec<Value>,
-    /// Set if other users cannot read one of the files.
+    /// Set if other users cannot read one of the files, or if there are environment variables.
     pub is_private: bool,
 }
 
 impl Disclosure {
     /// Warns of all that the sender may not expect, and returns the complete list.
     pub fn review(&self, contents: &mut PackContents) -> anyhow::Result<DisclosedFiles> {
-        // A journal is always private, whatever its files were.
-        let is_copy = |path: &Path| path.iter().any(|name| name == Journal::DIRECTORY);
-        let is_private =
-            !self.is_from_pack && files_of(contents).any(|it| !is_copy(it) && is_private(it));
+        let variables = contents.variables()?;
+        let is_private = !variables.is_empty() || self.has_private(contents.sources());
         let mut disclosed = DisclosedFiles { is_private, ..DisclosedFiles::default() };
         for directory in sessions_in(contents) {
             self.name_files(&directory, contents)?;
@@ -66,13 +66,29 @@ impl Disclosure {
             self.warn_of_hidden_inputs(contents);
         }
         if !self.has_chosen_environment {
-            self.warn_of_variables(&contents.variables()?);
+            self.warn_of_variables(&variables);
         }
         for part in &contents.uncovered {
             print_error("note", &format_args!("left out: {}", part.detail));
         }
         disclosed.listing = contents.listing()?.join("\n") + "\n";
         Ok(disclosed)
+    }
+
+    /// Returns whether other users cannot read a named path or a source. A directory above a source
+    /// counts from the named one on, as it does for `cp -a`.
+    pub fn has_private<'a>(&self, sources: impl Iterator<Item = &'a Path>) -> bool {
+        let canonical = self.named.iter().filter_map(|it| it.canonicalize().ok());
+        let tops: HashSet<_> = self.named.iter().cloned().chain(canonical).collect();
+        // A journal is always private, whatever its files were.
+        let is_copy = |path: &&Path| path.iter().any(|name| name == Journal::DIRECTORY);
+        let is_closed = |source: &Path| {
+            let above = Vec::from_iter(source.ancestors());
+            let top = above.iter().rposition(|it| tops.contains(*it)).unwrap_or(0);
+            above[..=top].iter().copied().any(is_private)
+        };
+        self.named.iter().any(|it| is_private(it))
+            || sources.filter(|it| !is_copy(it)).any(is_closed)
     }
 
     /// A journal has its files under their digests.
@@ -143,15 +159,7 @@ impl Disclosure {
 }
 
 fn sessions_in(contents: &PackContents) -> BTreeSet<PathBuf> {
-    let directories = files_of(contents).filter_map(Path::parent);
+    let directories = contents.sources().filter_map(Path::parent);
     let journals = directories.filter(|it| it.ends_with(Journal::DIRECTORY));
     journals.filter_map(Path::parent).map(Path::to_owned).collect()
-}
-
-/// Returns the files that a pack or a page copies.
-pub fn files_of<'a>(contents: &'a PackContents) -> impl Iterator<Item = &'a Path> {
-    contents.entries.values().filter_map(|entry| match &entry.content {
-        EntryContent::File(path) => Some(path.as_path()),
-        _ => None,
-    })
 }

@@ -8,12 +8,11 @@ use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::json;
 
-use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs, files_of};
+use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs};
 use crate::proof_args::ProofArgs;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, print, print_one};
 use compute_base::storage::digest_of;
-use compute_batch::files::is_private;
 use compute_batch::{NewFiles, Session, Spool};
 use compute_slices::export::EntrySource as _;
 use compute_verifier::pack::{PackContents, PackOptions};
@@ -74,21 +73,23 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         }
         out => out.clone().unwrap_or(name),
     };
-    let assets = || args.proof.job.inputs.assets().map(|(_, path)| path);
-    let has_private = args.paths.iter().map(PathBuf::as_path).chain(assets()).any(is_private);
-    let read = files_of(&contents).chain(assets());
+    let assets = args.proof.job.inputs.assets().map(|(_, path)| path);
+    let named = args.paths.iter().chain(&args.proof.outputs).chain(&args.proof.model);
+    let named = Vec::from_iter(named.map(PathBuf::as_path).chain(assets).map(Path::to_owned));
+    let read = contents.sources().chain(named.iter().map(PathBuf::as_path));
     let new_files = NewFiles::new(session.made_files(), read, "name another file by --out");
     let new_files = new_files.replace_only("a pack that this node has made", |there| {
         there.is_made && PathKind::of(there.path) == PathKind::Pack
     });
     let disclosure = Disclosure {
         noun: "pack",
+        named,
         has_chosen_environment: with_environment.is_some(),
         has_chosen_hidden: args.proof.filter.hidden,
         is_from_pack: false,
     };
     let disclosed = disclosure.review(&mut contents).with_context(context)?;
-    let new_files = new_files.private_if(disclosed.is_private || has_private);
+    let new_files = new_files.private_if(disclosed.is_private);
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;

@@ -3,13 +3,14 @@
 use std::ffi::OsString;
 use std::fs;
 use std::io::Cursor;
+use std::iter;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs, files_of};
+use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs};
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
@@ -63,6 +64,13 @@ pub struct PageArgs {
     shown_only: bool,
 }
 
+impl PageArgs {
+    fn named_files(&self) -> Vec<PathBuf> {
+        let others = self.assets.iter().chain(&self.input).chain(&self.outputs);
+        others.chain([&self.file]).cloned().collect()
+    }
+}
+
 struct CollectedPage {
     title: String,
     html: String,
@@ -98,12 +106,10 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         return put(&args.file, page(), "", &new_files);
     }
     read_each(&args.file, None, session, check_result)?;
-    let mut read = [&args.assets[..], std::slice::from_ref(&args.file)].concat();
+    let mut read = args.named_files();
     let CollectedPage { title, html, listing, is_private } = collect(args, session, &mut read)?;
-    let mut named = args.assets.iter().chain(&args.input).chain(&args.outputs).chain([&args.file]);
-    let is_private = is_private || named.any(|path| files::is_private(path));
     let files = embedded_files(&html);
-    let read = read.iter().chain(&args.input).chain(&args.outputs).map(PathBuf::as_path);
+    let read = read.iter().map(PathBuf::as_path);
     let remedy = "name another file for the page; the input goes after --input";
     let new_files = NewFiles::new(session.made_files(), read, remedy).private_if(is_private);
     let new_files = new_files.replace_only("a page that this node has made", move |there| {
@@ -182,7 +188,8 @@ fn collect_shown(
         );
         print_error("warning", &warning);
     }
-    let is_private = !disclosure.is_from_pack && !sensitive.private.is_empty();
+    let is_private = disclosure.has_private(iter::empty())
+        || !disclosure.is_from_pack && !sensitive.private.is_empty();
     Ok(CollectedPage { title, html, listing, is_private })
 }
 
@@ -202,12 +209,13 @@ fn collect(
         OpenedResult::open(held, parts)?;
     let disclosure = Disclosure {
         noun: "page",
+        named: args.named_files(),
         has_chosen_environment: args.environment.choice().is_some(),
         has_chosen_hidden: args.input.as_deref().is_some_and(Path::is_file),
         is_from_pack: unpacked.is_some(),
     };
     let mut finish = |mut contents: PackContents, packed: Packed| {
-        read.extend(files_of(&contents).map(Path::to_owned));
+        read.extend(contents.sources().map(Path::to_owned));
         contents.missing.iter().for_each(|why| note_missing(why));
         let DisclosedFiles { listing, is_private, .. } = disclosure.review(&mut contents)?;
         Ok(CollectedPage { html: packed.page(), title: packed.title, listing, is_private })

@@ -52,6 +52,8 @@ pub struct PackContents<'a> {
     pub uncovered: Vec<CheckedPart>,
     /// Whether the user has named single files of a tree, which have no place in a pack.
     has_loose_outputs: bool,
+    /// The user's files from which the modules and the assets are.
+    part_sources: Vec<PathBuf>,
     parts: &'a JobParts,
     options: PackOptions,
 }
@@ -62,7 +64,8 @@ impl<'a> PackContents<'a> {
         let named = if proof.is_dir() { &proof.canonicalize()? } else { proof };
         let with_environment = options.with_environment != Some(false);
         let pack = PackBuilder::new(format!("result/{}", name_of(named)), with_environment);
-        Ok(Self { pack, uncovered: Vec::new(), has_loose_outputs: false, parts, options })
+        let (uncovered, part_sources) = Default::default();
+        Ok(Self { pack, uncovered, has_loose_outputs: false, part_sources, parts, options })
     }
 
     /// Collects the files of one proof. It is an error if one of them does not match it.
@@ -218,6 +221,9 @@ impl<'a> PackContents<'a> {
                     JobFileSupply::Missing(verdict.why().unwrap_or_default().to_owned())
                 }),
             };
+            if matches!(supply, JobFileSupply::Included { .. }) {
+                self.part_sources.extend(self.parts.sources_of(&file.digest)?);
+            }
             self.pack.add_job_file(file, supply);
         }
         Ok(())
@@ -290,6 +296,15 @@ impl<'a> PackContents<'a> {
         let content =
             PackEntry { role: PartRole::Program, bytes, content: EntryContent::OfJob(found) };
         Ok(JobFileSupply::Included { name, content })
+    }
+
+    /// Returns each of the user's files that the pack has a copy of.
+    pub fn sources(&self) -> impl Iterator<Item = &Path> {
+        let files = self.pack.entries.values().filter_map(|entry| match &entry.content {
+            EntryContent::File(path) => Some(path),
+            _ => None,
+        });
+        files.chain(&self.part_sources).map(PathBuf::as_path)
     }
 
     /// Leaves out the longer files of the programs, and returns whether there were any.

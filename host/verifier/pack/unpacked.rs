@@ -121,7 +121,7 @@ impl UnpackedFiles {
         }
         let context = || format!("cannot write to `{}`", directory.display());
         for inner in self.covered.iter().filter(|path| path.is_dir()) {
-            fs::create_dir_all(place(inner)?).with_context(context)?;
+            new_files.create_directory(&place(inner)?).with_context(context)?;
         }
         for (file, digest) in &files {
             let path = place(file)?;

@@ -224,25 +224,39 @@ fn a_page_lists_what_a_pack_lists() {
 
 #[test]
 fn each_copy_of_a_private_file_is_private() {
-    for private in ["copy.wat", "in", "in/a", "out/a.output", "table"] {
-        let here = Workplace::new();
-        here.file("in/a", "salaries");
-        here.file("table", "grades");
-        here.file("copy.wat", fixtures::COPY);
-        here.run("module add copy.wat --name copy").output();
-        here.run("run copy in --asset t=table --out out").output();
-        let mode = |path| here.path(path).metadata().unwrap().permissions().mode() & 0o044;
-        // The pack takes the module from the store.
-        let expected = if private == "copy.wat" { mode("out/a.proof") } else { 0 };
-        here.run("proof pack out/a.proof in/a --asset t=table --out one.zip").output();
-        fs::set_permissions(here.path(private), Permissions::from_mode(0o700)).unwrap();
-        here.run("proof pack out in --asset t=table --out all.zip").output();
-        assert_eq!(here.run("verify all.zip --extract files").code, 0);
-        fs::set_permissions(here.path("one.zip"), Permissions::from_mode(0o600 | expected))
-            .unwrap();
-        assert_eq!(here.run("proof page one.zip").code, 0);
-        assert_eq!(["all.zip", "files/input/a", "one.html"].map(mode), [expected; 3], "{private}");
+    let here = Workplace::new();
+    for name in ["in/staff/a", "table", "root/etc/key", "other"] {
+        here.file(name, name);
     }
+    here.file("copy.wat", fixtures::COPY);
+    let job = "--module copy.wat --asset t=table";
+    here.run(&format!("run in {job} --root root --out out")).output();
+    here.run(&format!("run in/staff/a {job} --out one")).output();
+    let mode = |path: &str| here.path(path).metadata().unwrap().permissions().mode() & 0o777;
+    let set_mode = |path, mode| fs::set_permissions(here.path(path), Permissions::from_mode(mode));
+    let of_page = ["copy.wat", "table", "in/staff/a"];
+    let of_pack = ["in", "in/staff", "out", "out/a.output", "root", "root/etc/key"];
+    for (number, private) in of_page.into_iter().chain(of_pack).chain(["other"]).enumerate() {
+        let usual = mode(private);
+        set_mode(private, 0o700).unwrap();
+        let [pack, page, files] = ["zip", "html", "files"].map(|it| format!("{number}.{it}"));
+        here.run(&format!("proof pack out in {job} --root root --out {pack}")).output();
+        assert_eq!(here.run(&format!("verify {pack} --extract {files}")).code, 0);
+        let parts = "--input in/staff/a --module copy.wat --asset table";
+        assert_eq!(here.run(&format!("proof page one/a.proof {page} {parts}")).code, 0);
+        set_mode(private, usual).unwrap();
+
+        let readers = |is_private| if is_private { 0 } else { mode("table") & 0o044 };
+        for copy in [pack, format!("{files}/input/staff/a"), format!("{files}/input"), files] {
+            assert_eq!(mode(&copy) & 0o044, readers(private != "other"), "{private}: {copy}");
+        }
+        assert_eq!(mode(&page) & 0o044, readers(of_page.contains(&private)), "{private}");
+    }
+
+    here.run("run copy.wat other --env KEY=secret --out .").output();
+    here.run("proof pack other.proof other --module copy.wat --with-env --out env.zip").output();
+    assert_eq!(here.run("proof page env.zip --without-env").code, 0);
+    assert_eq!(["env.zip", "env.html"].map(mode), [0o600; 2]);
 }
 
 #[test]
