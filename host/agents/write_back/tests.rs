@@ -1,3 +1,6 @@
+#[path = "../../../tests/support/require.rs"]
+mod require;
+
 use std::collections::BTreeMap;
 use std::fs::{File, Permissions};
 use std::io::{self, Read as _, Write as _};
@@ -389,11 +392,13 @@ fn an_edited_move_over_a_file_has_the_permissions_of_both() {
 
 #[test]
 fn a_moved_file_is_not_opened_to_another_group() {
+    if !require::require("root") {
+        return;
+    }
     for (script, to) in [("mv b a; echo 1 >>a", "a"), ("mv b y; rm twin; echo 1 >>y", "y")] {
         for other in ["b", "a twin"] {
             let top = generate(0);
-            // Only root can choose any group.
-            let setup = format!("cp b twin; chmod 640 a b twin; chgrp 54300 {other} || true");
+            let setup = format!("cp b twin; chmod 640 a b twin; chgrp 54300 {other}");
             shell(top.path(), &setup).unwrap();
             let step = SimulatedStep::run(top.path(), |it| shell(it, script)).unwrap();
             let before = step.workspace.access_of("b").unwrap();
