@@ -110,6 +110,7 @@ def own_client(node: Node, index: Index) -> None:
     for text in [
         "default login b password c\nmachine 127.0.0.1 login user password se%41cret",
         "machine 127.0.0.1 port 80 protocol http login user password se%41cret\nmachine 127.0.0.1 login b",
+        'machine b password "my machine 127.0.0.1 é " machine 127.0.0.1 login user password se%41cret',
         '# other hosts\ndefault login user password "se%41cret"',
     ]:
         (node.work / "netrc").write_text(f"machine a login b password c\n{text}")

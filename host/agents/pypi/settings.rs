@@ -160,7 +160,7 @@ pub fn add_netrc_credentials(url: &mut Url, takes_default: bool) {
     let path = variable("NETRC").map(PathBuf::from).or_else(|| below("HOME", ".netrc"));
     let text = path.and_then(|path| text_of(&path)).unwrap_or_default();
     let lines = text.lines().filter(|line| !line.trim_start().starts_with('#'));
-    let mut words = lines.flat_map(str::split_whitespace).map(|word| word.trim_matches('"'));
+    let mut words = lines.flat_map(words_of);
     let mut entries = Vec::new();
     while let Some(word) = words.next() {
         match (word, entries.last_mut()) {
@@ -176,6 +176,17 @@ pub fn add_netrc_credentials(url: &mut Url, takes_default: bool) {
     if let Some((_, login, password)) = entry_of(url.host_str()).or(default) {
         add_credentials(url, login, password);
     }
+}
+
+/// Splits a line of `.netrc`. A word in quotation marks may have spaces.
+fn words_of(mut line: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let rest = line.trim_start();
+        let quoted = rest.strip_prefix('"').and_then(|it| Some(it.find('"')? + 1)).unwrap_or(0);
+        let end = rest[quoted..].find(char::is_whitespace).map_or(rest.len(), |end| quoted + end);
+        line = &rest[end..];
+        (end > 0).then(|| rest[..end].trim_matches('"'))
+    })
 }
 
 /// Credentials in the URL have precedence. The setters fail only for a URL without a host.
