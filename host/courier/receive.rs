@@ -357,7 +357,7 @@ impl Courier {
         statement: FileStatement,
         written: &WrittenFile,
     ) -> Result<(StatedFile, Option<WrittenFile>), DeliveryRefusal> {
-        let stated = self.received_version(statement, written);
+        let stated = self.received_version(statement, written)?;
         if stated.increment.is_none() {
             return Ok((stated, None));
         }
@@ -368,7 +368,7 @@ impl Courier {
 
     /// Decrypts a sealed increment. Later ones read parts of it, also after a key rotation.
     fn unsealed(&self, written: &WrittenFile) -> Result<Option<WrittenFile>, DeliveryRefusal> {
-        let Some((header, rest)) = open_sealed(written.path()) else { return Ok(None) };
+        let Some((header, rest)) = open_sealed(written)? else { return Ok(None) };
         let unusable = unusable(written);
         let mut opened = header.open(&self.signer.key(), rest).map_err(unusable)?;
         let (mut staged, mut piece) = (self.store.stage_received()?, vec![0; CHUNK_BYTES]);

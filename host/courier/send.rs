@@ -280,11 +280,12 @@ impl BundleUpload {
         };
         let is_of_owner = hops == 0 && quota_percent != TOKENS_QUOTA_PERCENT;
         let key = courier.key_for(&receipt);
-        receipt.version = receipt.name.as_ref().map(|name| SentVersion {
-            file: match &file.sealed_name {
-                Some(name) => CourierFileId::of_name(name),
-                None => courier.file_id(name, &finished, key),
-            },
+        let file_id = receipt.name.as_ref().map(|name| match &file.sealed_name {
+            Some(name) => Ok(CourierFileId::of_name(name)),
+            None => courier.file_id(name, &finished, key),
+        });
+        receipt.version = file_id.transpose()?.map(|file_id| SentVersion {
+            file: file_id,
             order: now_ms,
             content: file.attributes.content_of(&file.content.unwrap_or(bundle.blake3)),
             // A token could state the same content for all its bundles, and pay for one.

@@ -2,15 +2,14 @@
 //! destination stores and confirms that.
 
 use std::fs::File;
-use std::io::Read as _;
-use std::path::Path;
+use std::io::{self, Read as _};
 
 use super::Courier;
 use super::sealed::{SEALED_NAME, SealedHeader};
 use super::store::{CourierStoreError, Received, ReceivedVersion, StatedFile, blob_of};
 use super::wire::{BundleName, BundleVersion, CourierFileId, Delivery, NotASignedName, Receipt};
 use crate::key::PublicKey;
-use crate::storage::WrittenFile;
+use crate::storage::{StorageError, WrittenFile};
 
 /// A carrier's signed statement about the file in a bundle.
 #[derive(Clone)]
@@ -64,8 +63,8 @@ impl Courier {
         &self,
         statement: FileStatement,
         bundle: &WrittenFile,
-    ) -> StatedFile {
-        match statement {
+    ) -> Result<StatedFile, StorageError> {
+        Ok(match statement {
             FileStatement::None => StatedFile::default(),
             FileStatement::Name(name) => StatedFile { name: Some(name), ..StatedFile::default() },
             FileStatement::Version(BundleVersion {
@@ -75,11 +74,11 @@ impl Courier {
                 attributes,
                 increment,
             }) => {
-                let file = self.file_id(&name, bundle, None);
+                let file = self.file_id(&name, bundle, None)?;
                 let version = Some(ReceivedVersion { file, order, newest, attributes });
                 StatedFile { name: Some(name), version, increment }
             }
-        }
+        })
     }
 
     /// Returns the id of a bundle's file. That of a sealed one depends on the name inside. `to` is
@@ -89,21 +88,21 @@ impl Courier {
         name: &BundleName,
         bundle: &WrittenFile,
         to: Option<PublicKey>,
-    ) -> CourierFileId {
-        let sealed = if name.as_str() == SEALED_NAME { open_sealed(bundle.path()) } else { None };
-        let Some((header, rest)) = sealed else { return CourierFileId::of_name(name) };
+    ) -> Result<CourierFileId, StorageError> {
+        let sealed = if name.as_str() == SEALED_NAME { open_sealed(bundle)? } else { None };
+        let Some((header, rest)) = sealed else { return Ok(CourierFileId::of_name(name)) };
         if Some(*header.recipient()) == to {
-            return CourierFileId::unknown();
+            return Ok(CourierFileId::unknown());
         }
         let key = self.signer.key();
         if to.is_none()
             && *header.recipient() == key.public()
-            && let Ok(opened) = header.open(&key, rest)
+            && let Some(opened) = if_valid(bundle, header.open(&key, rest))?
             && let Some(name) = opened.name()
         {
-            return CourierFileId::of_name(name);
+            return Ok(CourierFileId::of_name(name));
         }
-        CourierFileId::of_sealed(&blob_of(bundle))
+        Ok(CourierFileId::of_sealed(&blob_of(bundle)))
     }
 
     /// Signs the confirmation of an acknowledged delivery, if it came with a version.
@@ -128,8 +127,39 @@ impl Courier {
     }
 }
 
-pub fn open_sealed(path: &Path) -> Option<(SealedHeader, File)> {
-    let (mut file, mut start) = (File::open(path).ok()?, [0; SealedHeader::BYTES]);
-    file.read_exact(&mut start).ok()?;
-    Some((SealedHeader::read(&start).ok()??, file))
+/// Returns the header of a sealed bundle, and the rest; `None` for any other bundle.
+pub fn open_sealed(bundle: &WrittenFile) -> Result<Option<(SealedHeader, File)>, StorageError> {
+    if blob_of(bundle).bytes < SealedHeader::BYTES as u64 {
+        return Ok(None);
+    }
+    let (at, mut start) = (StorageError::at(bundle.path()), [0; SealedHeader::BYTES]);
+    let mut file = File::open(bundle.path()).map_err(at)?;
+    file.read_exact(&mut start).map_err(at)?;
+    Ok(SealedHeader::read(&start).ok().flatten().map(|header| (header, file)))
+}
+
+/// Separates a fault of the content, which gives `None`, from one of the disk.
+fn if_valid<T>(bundle: &WrittenFile, read: io::Result<T>) -> Result<Option<T>, StorageError> {
+    match read {
+        Err(error) if error.raw_os_error().is_some() => Err(StorageError::at(bundle.path())(error)),
+        read => Ok(read.ok()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_bundle_is_not_taken_for_a_plain_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("bundle");
+        for bytes in [0, SealedHeader::BYTES - 1, SealedHeader::BYTES] {
+            crate::base::private_file::replace(&path, &vec![0; bytes]).unwrap();
+            let bundle = WrittenFile::adopt(path.clone()).unwrap();
+            assert!(open_sealed(&bundle).unwrap().is_none());
+            std::fs::write(&path, "").unwrap();
+            assert_eq!(open_sealed(&bundle).is_err(), bytes == SealedHeader::BYTES);
+        }
+    }
 }
