@@ -28,8 +28,8 @@ use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, OutputSource, WorldSettings};
 use compute_slices::batch::{BatchFile, BatchRequest, Failure};
 use compute_slices::job::{LimitsChoice, PolicyChoice};
-use compute_slices::runner::{RunAnswer, RunError, RunMark, RunResult};
-use compute_slices::runs::MarkRun;
+use compute_slices::runner::{RunAnswer, RunError, RunResult};
+use compute_slices::runs::{CellMark, MarkRun};
 use compute_view::session::{
     CODE_BYTES_MAX, STEP_VERSION, STEP_VERSION_DEFAULT, StateLayer, StepHead, StepOutput,
     StepTimeZone,
@@ -164,10 +164,10 @@ impl PythonSession {
         let result = answer.result.clone();
         let report = blocking(move || step.finish(&result)).await??;
         if report.failed && answer.result.outcome.is_done() {
-            let mark = if report.refusal.is_some() { RunMark::Refused } else { RunMark::Failed };
-            let slice_id = answer.result.proof.slice_id().to_string();
+            let mark = if report.refusal.is_some() { CellMark::Refused } else { CellMark::Failed };
+            let id = answer.result.proof.slice_id().to_string();
             // A node of 0.5.0 knows no marks, and the report matters more.
-            let _ = client.mark(MarkRun { slice_id, mark }).await;
+            let _ = client.mark(MarkRun { id, mark }).await;
         }
         Ok(report)
     }
@@ -179,8 +179,8 @@ impl ToolClient {
             NodeClient::InProcess(node) => {
                 blocking(move || run.execute(&node.runner, &node.tenant)).await??
             }
-            NodeClient::Socket(state) => NodeClient::Socket(state).call(&run).await?,
-            NodeClient::Remote(_) => {}
+            NodeClient::Socket(state) => drop(NodeClient::Socket(state).call(&run).await?),
+            NodeClient::Remote(seller) => drop(seller.api().call(&run).await?),
         }
         Ok(())
     }

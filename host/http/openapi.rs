@@ -98,7 +98,7 @@ const OF_RUNS: [(&str, &str); 2] = [
 ];
 
 /// Paths whose `POST` runs no guest.
-const FREE: [&str; 7] = [
+const FREE: [&str; 8] = [
     "/v1/modules",
     "/v1/assets",
     "/v1/prices",
@@ -106,6 +106,7 @@ const FREE: [&str; 7] = [
     "/v1/accounts",
     "/v1/sessions",
     "/cancel",
+    "/mark",
 ];
 
 /// Errors of requests with a body.

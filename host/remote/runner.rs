@@ -10,6 +10,7 @@ use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::digest_of;
+use compute_interface::client::NodeClient;
 use compute_interface::terminal::print_error;
 use compute_proof::{Blob, SliceProof};
 use compute_slices::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceReport};
@@ -77,6 +78,10 @@ impl SellerRunner {
         let requests = Semaphore::new(parallel);
         let lacks_alias = AtomicBool::new(false);
         Self { session, local, audit, auditor, audited, parallel, requests, stopped, lacks_alias }
+    }
+
+    pub const fn api(&self) -> &NodeClient {
+        &self.session.seller.api
     }
 
     /// Returns the gas limit of a sample, if the funds may run out within one of so many files.

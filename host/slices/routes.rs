@@ -48,6 +48,7 @@ use crate::service::SliceService;
         runs::show,
         runs::cancel,
         runs::retry,
+        runs::mark,
         output::input,
         output::log,
         output::output,
@@ -74,6 +75,7 @@ impl SliceService {
             .at(ShowRun::PATH, get(runs::show))
             .at(CancelRun::PATH, post(runs::cancel))
             .at(RetryRun::PATH, post(runs::retry))
+            .at(MarkRun::PATH, post(runs::mark))
             .at("/v1/runs/{id}/input", get(output::input))
             .at("/v1/runs/{id}/log", get(output::log))
             .at("/v1/runs/{id}/output", get(output::output))
@@ -88,12 +90,10 @@ impl SliceService {
     /// Returns the routes for the commands of the node's owner.
     pub fn owner_routes(self) -> Router {
         let modules = stored::commands::owner_routes(self.runner.modules().clone());
-        let marks = MarkRun::owner_route(self.runner.clone());
         Router::new()
             .at(BatchRequest::PATH, post(batch::execute))
             .at(ReportBacklog::PATH, post(batch::note_backlog))
             .with_state(self)
             .merge(modules)
-            .merge(marks)
     }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 
-pub use self::mark::MarkRun;
+pub use self::mark::{CellMark, MarkRun};
 pub use self::operations::{
     CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
 };

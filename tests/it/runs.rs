@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::fixtures::{ENDLESS, FAILING};
+use crate::support::seller::Seller;
 use crate::support::{TestNode, Workplace, wait_until};
 
 fn check(here: &Workplace) {
@@ -38,6 +39,21 @@ fn the_reason_of_a_failure_is_found_later() {
     let node = TestNode::start_in(&here);
     check(&here);
     drop(node);
+}
+
+#[test]
+fn a_token_marks_only_its_own_cells() {
+    let seller = Seller::new();
+    seller.deposit("1", "first");
+    seller.proof_for(&seller.bearer, "module=copy&id=cell", "a");
+    let mark = |mark| seller.send(&format!("POST /v1/runs/cell/mark?mark={mark}"), &[], "");
+    // A withdrawn run is replaced at the seller's cost.
+    mark("withdrawn").is_error(422, "malformed");
+    seller.send_as_staff("POST /v1/runs/cell/mark?mark=failed", "").is_error(404, "no_such_run");
+    let failed = || seller.send("GET /v1/runs?failed=true", &[], "").json()["runs"][0].clone();
+    assert_eq!(failed(), Value::Null);
+    assert_eq!(mark("refused").status(), 200);
+    assert_eq!(failed()["mark"], "refused");
 }
 
 /// Node that runs one task at a time: the first never ends, and the second waits.

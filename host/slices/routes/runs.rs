@@ -6,11 +6,12 @@ use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
+use compute_interface::schema::SliceIdSchema;
 
 use crate::job::{LimitsChoice, Tenant, Workload};
 use crate::queue::TaskId;
 use crate::runs::{
-    CancelRun, ListRuns, RetryRun, RunPage, RunsError, ShowRun, ShownRun, check_limits,
+    CancelRun, ListRuns, MarkRun, RetryRun, RunPage, RunsError, ShowRun, ShownRun, check_limits,
 };
 use crate::service::SliceService;
 
@@ -89,6 +90,30 @@ pub async fn cancel(
 ) -> Result<Json<ShownRun>, HttpProblem> {
     let tenant = tenant_of(&caller, token.as_deref())?;
     Ok(Json(service.runs.cancel(&tenant, &id).await?))
+}
+
+/// Marks the run of a cell as failed or refused, which only the client of a session knows.
+#[utoipa::path(
+    post, path = "/v1/runs/{id}/mark", operation_id = "markRun", tag = "slices",
+    params(("id" = SliceIdSchema, Path, description = "Slice id, percent-encoded."), MarkRun),
+    responses(
+        (status = 200, body = ShownRun, description = "The run. A withdrawn one keeps that mark."),
+        (status = 404, description = "The caller has no run with this id."),
+        (status = 422, description = "A parameter is missing, invalid or unknown."),
+    ),
+)]
+pub async fn mark(
+    State(service): State<SliceService>,
+    caller: Caller,
+    Path(id): Path<String>,
+    Parameters(query): Parameters<MarkRun>,
+) -> Result<Json<ShownRun>, HttpProblem> {
+    let run = MarkRun { id, ..query };
+    let marked = service.read_for(&caller, move |service, tenant| {
+        run.execute(&service.runner, tenant)?;
+        service.runs.show(tenant, &run.id)
+    });
+    Ok(Json(marked.await??))
 }
 
 /// Submits a failed task once more, also with other limits.

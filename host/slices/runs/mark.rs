@@ -1,42 +1,53 @@
 //! `MarkRun`: a session tells its node that a run was no success. The guest has ended as `done`.
 
 use axum::http::Method;
-use axum::routing::post;
-use axum::{Json, Router};
-use compute_interface::log::Routes as _;
-use compute_interface::operation::{FieldLocation, Operation};
-use compute_interface::problem::HttpProblem;
+use compute_interface::operation::Operation;
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
+use utoipa::{IntoParams, ToSchema};
 
+use super::{RunsError, ShownRun};
 use crate::job::Tenant;
 use crate::runner::{RunMark, WorkloadRunner};
-use crate::storage::StorageError;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
 pub struct MarkRun {
-    pub slice_id: String,
-    pub mark: RunMark,
+    #[serde(skip)]
+    #[param(ignore)]
+    pub id: String,
+    /// `failed` if the code of the cell ended with an error; `refused` if its changes were not
+    /// applied.
+    #[param(inline)]
+    pub mark: CellMark,
+}
+
+/// A mark that a client may set.
+#[derive(Clone, Copy, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum CellMark {
+    Failed,
+    Refused,
 }
 
 impl Operation for MarkRun {
-    type Answer = ();
+    type Answer = ShownRun;
     const METHOD: Method = Method::POST;
-    const FIELDS: FieldLocation = FieldLocation::Body;
-    const PATH: &str = "/v1/local/mark";
+    const PATH: &str = "/v1/runs/{id}/mark";
+
+    fn name(&self) -> Option<String> {
+        Some(self.id.clone())
+    }
 }
 
 impl MarkRun {
-    pub(crate) fn owner_route(runner: WorkloadRunner) -> Router {
-        let mark = move |Json(mark): Json<Self>| async move {
-            let marked = block_in_place(|| mark.execute(&runner, &Tenant::OWNER));
-            marked.map(Json).map_err(HttpProblem::from)
+    pub fn execute(&self, runner: &WorkloadRunner, tenant: &Tenant) -> Result<(), RunsError> {
+        let missing = || RunsError::NoSuchRun(self.id.clone());
+        let (store, id) = runner.store().zip(self.id.parse().ok()).ok_or_else(missing)?;
+        let proof = store.proof(tenant, &id)?.ok_or_else(missing)?;
+        let mark = match self.mark {
+            CellMark::Failed => RunMark::Failed,
+            CellMark::Refused => RunMark::Refused,
         };
-        Router::new().at(Self::PATH, post(mark))
-    }
-
-    pub fn execute(&self, runner: &WorkloadRunner, tenant: &Tenant) -> Result<(), StorageError> {
-        let (Some(store), Ok(id)) = (runner.store(), self.slice_id.parse()) else { return Ok(()) };
-        store.mark(tenant, store.proof(tenant, &id)?.as_slice(), self.mark)
+        Ok(store.mark(tenant, &[proof], mark)?)
     }
 }
