@@ -92,9 +92,10 @@ const OF_TOKENS: [(&str, &str); 2] = [
 ];
 
 /// Errors of requests that can run a guest.
-const OF_RUNS: [(&str, &str); 2] = [
+const OF_RUNS: [(&str, &str); 3] = [
     ("402", "The token's account, or the header `Cost-Max`, does not cover the work."),
     ("409", "The header `Price-List` names a list that is not the current one."),
+    ("410", "The `Idempotency-Key` has paid for a quorum whose proof is evicted."),
 ];
 
 /// Paths whose `POST` runs no guest.

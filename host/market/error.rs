@@ -22,6 +22,11 @@ pub enum PaymentError {
         to run it again"
     )]
     Stopped { cost: Money, unit: String },
+    #[error(
+        "this `Idempotency-Key` has paid for a result whose proof is no longer stored; repeat it \
+        for free without a quorum, or buy a new quorum with a new key"
+    )]
+    ProofGone,
     #[error(transparent)]
     Ledger(#[from] StorageError),
 }
@@ -33,6 +38,7 @@ impl PaymentError {
             Self::NoFunds { .. } => "no_funds",
             Self::CostMax { .. } => "cost_max",
             Self::Stopped { .. } => "order_stopped",
+            Self::ProofGone => "proof_gone",
             Self::Ledger(_) => "store",
         }
     }
@@ -48,6 +54,7 @@ impl From<&PaymentError> for HttpProblem {
         match error {
             PaymentError::Ledger(cause) => of_storage(error.code(), cause),
             PaymentError::Stopped { .. } => Self::new(409, error.code(), error.to_string()),
+            PaymentError::ProofGone => Self::new(410, error.code(), error.to_string()),
             _ => Self::new(402, error.code(), error.to_string()),
         }
     }

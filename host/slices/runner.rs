@@ -428,10 +428,8 @@ enum RunStep {
     Done(Result<RunAnswer, RunError>),
     /// Another machine is to run the guest.
     Cluster(Box<ClusterStep>),
-    /// A paid quorum has exceeded its allowance or its timeout, as its members say.
-    Uncounted,
-    /// This node has found that the run stays within both.
-    Counted,
+    /// This node must count the gas of a paid quorum, or has done so.
+    Count(cluster::GasCount),
     /// The run has another result than the stored one. `new` is present if members have run it.
     Contradicted {
         id: SliceId,

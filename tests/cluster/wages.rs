@@ -44,8 +44,7 @@ fn a_buyer_pays_for_each_run_of_members() {
         &[
             (&till, "5", "", "b", None, 0),
             (&till, "7", "", "a", Some("rerun"), 1),
-            // Only members can keep the promise of this key.
-            (&till, "8", "&quorum=2", "d", None, 2),
+            (&till, "9", "&quorum=2", "b", Some("rerun"), 2),
         ],
     ];
     for orders in days {
@@ -62,9 +61,13 @@ fn a_buyer_pays_for_each_run_of_members() {
         }
     }
 
-    wait_until("the warning", || seller.node.has_logged("at the seller's cost"));
-
     let before = paid_runs(&seller);
+    let key = [("idempotency-key", "8")];
+    seller.send("POST /v1/slices?module=copy&quorum=2", &key, "d").is_error(410, "proof_gone");
+    let entries = seller.kinds();
+    assert_eq!(seller.send("POST /v1/slices?module=copy", &key, "d").status(), 200);
+    assert_eq!((paid_runs(&seller), seller.kinds()), (before, entries));
+
     let order = "POST /v1/splits?module=copy&split_bytes=1500&no_cache=true";
     let task = seller.send(order, &[("prefer", "respond-async")], &"1\n".repeat(75_000)).json();
     let show = format!("GET {}", task["status"].as_str().unwrap());

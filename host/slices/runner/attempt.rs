@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::active_runs::{ActiveRunGuard, RunProgress};
 use super::answer::{CacheSource, RunAnswer, RunError};
-use super::cluster::{ClusterRun, DispatchThreads, RunPlace};
+use super::cluster::{ClusterRun, DispatchThreads, GasCount, RunPlace};
 use super::execute::CallerLink;
 use super::proof_writer::PendingReply;
 use super::single_flight::FlightRole;
@@ -32,7 +32,7 @@ impl WorkloadRunner {
         let caller = CancelOnDrop::default();
         let runtime = Handle::current();
         let (placement, mut was_declined) = (placement_of(&request)?, false);
-        let (mut needs_count, mut is_counted) = (false, false);
+        let mut count = GasCount::NotNeeded;
         loop {
             let cluster = self.0.cluster.get();
             let can_leave = || {
@@ -40,8 +40,10 @@ impl WorkloadRunner {
                     && !was_declined
                     && cluster.is_some_and(|cluster| cluster.is_ready_for(&request))
             };
-            let place =
-                if needs_count { RunPlace::Count } else { RunPlace::of(placement, can_leave()) };
+            let place = match count {
+                GasCount::Needed => RunPlace::Count,
+                GasCount::NotNeeded | GasCount::Done => RunPlace::of(placement, can_leave()),
+            };
             let (reply, step) = oneshot::channel();
             let (core, attempt, runtime) = (self.0.clone(), request.clone(), runtime.clone());
             let control = RunControl {
@@ -83,8 +85,7 @@ impl WorkloadRunner {
             drop(queued);
             let step = match (step, cluster) {
                 (RunStep::Cluster(step), Some(cluster)) => {
-                    step.finish(self.0.clone(), &**cluster, progress, bill.as_deref(), is_counted)
-                        .await
+                    step.finish(self.0.clone(), &**cluster, progress, bill.as_deref(), count).await
                 }
                 (step, _) => Some(step),
             };
@@ -94,8 +95,7 @@ impl WorkloadRunner {
                 None | Some(RunStep::Cluster(_)) => {
                     was_declined = cluster.is_some_and(|cluster| cluster.is_ready_for(&request));
                 }
-                Some(RunStep::Uncounted) => needs_count = true,
-                Some(RunStep::Counted) => (needs_count, is_counted) = (false, true),
+                Some(RunStep::Count(next)) => count = next,
                 Some(RunStep::Contradicted { id, new }) => {
                     let (core, request) = (self.0.clone(), request.clone());
                     let settled = blocking(move || core.settle_contradiction(&request, id, new));
@@ -239,7 +239,7 @@ fn run_step(
     match result {
         Ok(result) if place == RunPlace::Count => {
             match bill.map_or(Ok(()), |bill| bill.extend(result.claim().gas())) {
-                Ok(()) => reply.retry(RunStep::Counted),
+                Ok(()) => reply.retry(RunStep::Count(GasCount::Done)),
                 Err(error) => reply.send(Err(error.into())),
             }
         }

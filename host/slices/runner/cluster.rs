@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use compute_layout::Verdict;
-use compute_market::Bill;
+use compute_market::{Bill, PaymentError};
 use futures_util::future::BoxFuture;
 use tokio::sync::{oneshot, watch};
 
@@ -116,6 +116,16 @@ pub enum RunPlace {
     Nowhere,
 }
 
+/// The state of this node's own count of the gas of a paid quorum.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum GasCount {
+    NotNeeded,
+    /// The run has exceeded its allowance or its timeout, as its members say.
+    Needed,
+    /// The run stays within both, and the bill holds all its gas.
+    Done,
+}
+
 impl RunPlace {
     /// `has_others` says whether other machines are there.
     pub const fn of(placement: Placement, has_others: bool) -> Self {
@@ -180,16 +190,16 @@ pub struct ClusterStep {
 }
 
 impl ClusterStep {
-    /// Lets `cluster` do the run. Returns `None` if this node must do it. `is_counted` says
-    /// that the bill holds the gas of the whole run.
+    /// Lets `cluster` do the run. Returns `None` if this node must do it.
     pub async fn finish(
         self,
         core: Arc<RunnerCore>,
         cluster: &dyn ClusterRunner,
         progress: &RunProgress,
         bill: Option<&Bill>,
-        is_counted: bool,
+        count: GasCount,
     ) -> Option<RunStep> {
+        let is_counted = count == GasCount::Done;
         let Self { run, leader, known, is_replacement, pins } = self;
         let failed = |error| Some(RunStep::Done(Err(error)));
         let file_name = run.request.slice.file_name();
@@ -203,15 +213,14 @@ impl ClusterStep {
                 _ if is_single => return None,
                 // The key's earlier request was content with less.
                 Some(_) => bill.require_funds(),
-                None => tracing::warn!(
-                    "a quorum repeats `{id}` at the seller's cost: its proof was withdrawn, or \
-                    `store.proofs_max` is too low for the orders of a day"
-                ),
+                None if is_replacement => {}
+                // A buyer could evict its proofs in a cycle, and members would earn for each turn.
+                None => return failed(PaymentError::ProofGone.into()),
             }
         }
         // A stopped run has no proof to dispute, so only this node's own count may charge for it.
         let uncounted = bill.filter(|_| !is_counted);
-        let count_here = || (!is_single).then_some(RunStep::Uncounted);
+        let count_here = || (!is_single).then_some(RunStep::Count(GasCount::Needed));
         let answer = match uncounted.map(Bill::gas_allowed) {
             Some(gas) if gas < run.job.limits.gas => cluster.run_within(run, gas),
             _ => cluster.run(run),
