@@ -211,7 +211,10 @@ pub async fn list(
     let ids = service.queue.kind().store.ids(&caller.tenant, before);
     let mut videos = Vec::new();
     for id in ids.iter().take(max) {
-        videos.extend(service.queue.status(&caller.tenant, id)?.map(|it| collection.body(&it)));
+        let Some(status) = service.queue.status(&caller.tenant, id)? else { continue };
+        // One damaged video must not fail a list. A request for its status gets the error.
+        let body = explain(&service, &caller, collection, &status).await;
+        videos.push(body.unwrap_or_else(|_| collection.body(&status)));
     }
     let next = videos.last().filter(|_| ids.len() > max).map(|video| video.video.clone());
     Ok(Json(VideoPageBody { released_key: videos.clone(), videos, next }))
@@ -232,10 +235,19 @@ pub async fn status(
     collection: Collection,
     Path(video): Path<String>,
 ) -> Result<Json<VideoBody>, HttpProblem> {
-    let status = service.find(&caller, &video)?;
-    let reason = service.queue.withdrawal(&service.pools, &caller.tenant, &status).await?;
-    let body = collection.body(&status);
-    Ok(Json(VideoBody { reason: reason.or(body.reason), ..body }))
+    explain(&service, &caller, collection, &service.find(&caller, &video)?).await.map(Json)
+}
+
+/// Returns the body for a status, with the withdrawal of a video that is done.
+async fn explain(
+    service: &VideoService,
+    caller: &Caller,
+    collection: Collection,
+    status: &VideoStatus,
+) -> Result<VideoBody, HttpProblem> {
+    let reason = service.queue.withdrawal(&service.pools, &caller.tenant, status).await?;
+    let body = collection.body(status);
+    Ok(VideoBody { reason: reason.or(body.reason), ..body })
 }
 
 /// Stops the conversion of a video, and deletes the video, the new one and its proof.

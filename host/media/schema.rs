@@ -40,7 +40,7 @@ pub struct VideoBody {
     #[schema(nullable = false)]
     pub cost: Option<Money>,
     /// `waiting`: present if the video waits for a deposit, and says how much it needs.
-    /// `done`, except in a list: present if its result is withdrawn.
+    /// `done`: present if its result is withdrawn.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub reason: Option<String>,

@@ -205,6 +205,8 @@ async fn a_withdrawn_task_gives_its_proof_but_no_output() {
         assert_eq!(get(&seller, &by_id).status(), 410, "only the false output is on disk");
         let status = seller.send(&format!("GET /v1/slices/{}", tasks[0]), &[], "").json();
         assert_eq!(status["proof"], format!("/v1/runs/{}/proof", tasks[0]));
+        let events = seller.send(&format!("GET /v1/slices/{}/events", tasks[0]), &[], "");
+        assert!(events.text().contains(status["reason"].as_str().unwrap()), "{}", events.text());
         assert_eq!(seller.dispute(&proof, "a").json()["verdict"], "refuted");
     });
     lies.abort();

@@ -13,7 +13,7 @@ use futures_util::stream;
 use tokio::sync::watch;
 
 use super::super::schema::{TaskBody, TaskEventSchema};
-use super::tasks::{describe, log_of, parse_task, status_of};
+use super::tasks::{describe, explain, parse_task, status_of};
 use crate::base::shares::Share;
 use crate::job::Tenant;
 use crate::queue::{PhaseOf, TaskPhase};
@@ -86,7 +86,7 @@ pub async fn events(
     Ok((OF_STREAMS, events).into_response())
 }
 
-/// Subscription to the changes of a task. Only its end may need a read of the disk, for the log.
+/// Subscription to the changes of a task. Only its end may need a read of the disk.
 struct TaskSubscription {
     service: SliceService,
     tenant: Tenant,
@@ -104,9 +104,9 @@ impl TaskSubscription {
         let mut this = this?;
         loop {
             let has_ended = matches!(this.status.phase, TaskPhase::Ended(_));
-            // The status has the log too, if it cannot be read now.
-            let log = log_of(&this.service, &this.tenant, &this.status).await.unwrap_or_default();
-            let body = describe(&this.status, log);
+            // If the disk fails now, a request for the status or the output says more.
+            let body = explain(&this.service, &this.tenant, &this.status).await;
+            let body = body.unwrap_or_else(|_| describe(&this.status, None));
             if has_ended || this.last.as_ref() != Some(&body) {
                 let event = Event::default().event("status").json_data(&body).ok()?;
                 let event = if has_ended { event.id(LAST_EVENT) } else { event };

@@ -13,6 +13,7 @@ use super::super::schema::{TaskBody, TaskErrorBody};
 use crate::job::{SliceId, Tenant, built_in};
 use crate::proof::SliceProof;
 use crate::queue::{TaskId, TaskInfo, TaskPhase};
+use crate::runner::RecordedResult;
 use crate::runs::{RetryRun, RunState};
 use crate::sandbox::Outcome;
 use crate::service::SliceService;
@@ -133,37 +134,44 @@ async fn body_of(
     tenant: &Tenant,
     id: &TaskId,
 ) -> Result<TaskBody, HttpProblem> {
-    let status = status_of(service, tenant, id).await?;
-    let mut body = describe(&status, log_of(service, tenant, &status).await?);
-    if let Some(reason) = service.queue.withdrawal(&service.pools, tenant, &status).await? {
+    explain(service, tenant, &status_of(service, tenant, id).await?).await
+}
+
+/// Returns the body for a status, with the log and the withdrawal of an ended task.
+pub async fn explain(
+    service: &SliceService,
+    tenant: &Tenant,
+    status: &SliceStatus,
+) -> Result<TaskBody, HttpProblem> {
+    let mut body = describe(status, log_of(service, tenant, status).await?);
+    if let Some(reason) = service.queue.withdrawal(&service.pools, tenant, status).await? {
         body.reason = Some(reason);
         // The slice id may have a new proof.
-        body.proof = Some(format!("/v1/runs/{id}/proof"));
+        body.proof = Some(format!("/v1/runs/{}/proof", status.id));
     }
     Ok(body)
 }
 
 /// Returns the log of a task whose guest did not end as `done`. The text of a guest may have any
 /// bytes.
-pub async fn log_of(
+async fn log_of(
     service: &SliceService,
     tenant: &Tenant,
     status: &SliceStatus,
 ) -> Result<Option<String>, HttpProblem> {
-    let (slice_id, outcome, output) = match &status.phase {
-        TaskPhase::Ended(TaskOutcome::Done { slice_id, outcome, output })
-            if *outcome != Outcome::Done =>
+    let result = match status.phase {
+        TaskPhase::Ended(TaskOutcome::Done { ref slice_id, outcome, output })
+            if outcome != Outcome::Done =>
         {
-            (slice_id.clone(), *outcome, *output)
+            RecordedResult { slice_id, outcome, output }
         }
         _ => return Ok(None),
     };
-    let (runner, owner) = (service.runner.clone(), tenant.clone());
-    let logged = service.pools.on_disk(tenant, move || runner.logged(&owner, &slice_id)).await??;
+    let (runner, owner, id) = (service.runner.clone(), tenant.clone(), result.slice_id.clone());
+    let logged = service.pools.on_disk(tenant, move || runner.logged(&owner, &id)).await??;
     // Once the proof is evicted, the slice's id may belong to another job.
     let is_of_task = |proof: &SliceProof| {
-        (proof.outcome(), proof.output()) == (outcome, output)
-            && proof.job().input.bytes == status.known.input_bytes
+        result.is_of(proof) && proof.job().input.bytes == status.known.input_bytes
     };
     let log = logged.filter(|(proof, log)| is_of_task(proof) && !log.is_empty());
     Ok(log.map(|(_, log)| String::from_utf8_lossy(&log).into_owned()))
