@@ -21,7 +21,7 @@ use super::books::Books;
 use super::index::{IndexRows, SortedFile};
 use crate::seal::json;
 
-const VERSION: u32 = 3;
+const VERSION: u32 = 4;
 const BOOKS: &str = "books";
 const BOOKS_BYTES_MAX: u64 = 1 << 30;
 
