@@ -22,6 +22,14 @@ pub fn is_private(path: &Path) -> bool {
     path.metadata().is_ok_and(|it| it.mode() & if it.is_dir() { 0o001 } else { 0o004 } == 0)
 }
 
+/// Returns whether a file, or a directory above it, is private. The current directory and those
+/// above it do not count, because a home directory is often private.
+pub fn is_out_of_reach(path: &Path) -> bool {
+    let here = std::env::current_dir().unwrap_or_default();
+    let real = path.canonicalize().unwrap_or_default();
+    real.ancestors().take_while(|above| !here.starts_with(above)).any(is_private)
+}
+
 /// Returns true if `directory` distinguishes names that differ only in case.
 pub fn is_case_sensitive(directory: &Path) -> anyhow::Result<bool> {
     let context = || format!("cannot write to the directory `{}`", directory.display());
@@ -65,7 +73,8 @@ pub fn read_asset(name: &str, path: &Path) -> anyhow::Result<Vec<u8>> {
 }
 
 fn unreadable_asset(name: &str, path: &Path) -> String {
-    format!("cannot read asset `{name}`, `{}`", path.display())
+    let name = if name.is_empty() { String::new() } else { format!("`{name}`, ") };
+    format!("cannot read asset {name}`{}`", path.display())
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! `Disclosure`: tells the sender of a pack or a page what it has.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use crate::print_error;
 use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, describe_files, files_of_steps};
-use compute_batch::files::is_private;
+use compute_batch::files::is_out_of_reach;
 use compute_batch::left_out::first_of;
 use compute_verifier::pack::{EntryContent, PackContents};
 
@@ -75,20 +75,12 @@ impl Disclosure {
         Ok(disclosed)
     }
 
-    /// Returns whether other users cannot read a named path or a source. A directory above a source
-    /// counts from the named one on, as it does for `cp -a`.
-    pub fn has_private<'a>(&self, sources: impl Iterator<Item = &'a Path>) -> bool {
-        let canonical = self.named.iter().filter_map(|it| it.canonicalize().ok());
-        let tops: HashSet<_> = self.named.iter().cloned().chain(canonical).collect();
-        // A journal is always private, whatever its files were.
-        let is_copy = |path: &&Path| path.iter().any(|name| name == Journal::DIRECTORY);
-        let is_closed = |source: &Path| {
-            let above = Vec::from_iter(source.ancestors());
-            let top = above.iter().rposition(|it| tops.contains(*it)).unwrap_or(0);
-            above[..=top].iter().copied().any(is_private)
-        };
-        self.named.iter().any(|it| is_private(it))
-            || sources.filter(|it| !is_copy(it)).any(is_closed)
+    /// Returns whether other users cannot read a named path, or one of the sources.
+    pub fn has_private<'a>(&'a self, sources: impl Iterator<Item = &'a Path>) -> bool {
+        // A journal and an opened pack are always private, whatever their files were.
+        let is_copy = |it: &Path| self.is_from_pack || it.iter().any(|it| it == Journal::DIRECTORY);
+        let named = self.named.iter().map(PathBuf::as_path);
+        named.chain(sources.filter(|it| !is_copy(it))).any(is_out_of_reach)
     }
 
     /// A journal has its files under their digests.

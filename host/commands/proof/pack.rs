@@ -74,16 +74,14 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         out => out.clone().unwrap_or(name),
     };
     let assets = args.proof.job.inputs.assets().map(|(_, path)| path);
-    let named = args.paths.iter().chain(&args.proof.outputs).chain(&args.proof.model);
-    let named = Vec::from_iter(named.map(PathBuf::as_path).chain(assets).map(Path::to_owned));
-    let read = contents.sources().chain(named.iter().map(PathBuf::as_path));
+    let read = contents.sources().chain(assets);
     let new_files = NewFiles::new(session.made_files(), read, "name another file by --out");
     let new_files = new_files.replace_only("a pack that this node has made", |there| {
         there.is_made && PathKind::of(there.path) == PathKind::Pack
     });
     let disclosure = Disclosure {
         noun: "pack",
-        named,
+        named: args.paths.clone(),
         has_chosen_environment: with_environment.is_some(),
         has_chosen_hidden: args.proof.filter.hidden,
         is_from_pack: false,

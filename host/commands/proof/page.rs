@@ -67,7 +67,7 @@ pub struct PageArgs {
 impl PageArgs {
     fn named_files(&self) -> Vec<PathBuf> {
         let others = self.assets.iter().chain(&self.input).chain(&self.outputs);
-        others.chain([&self.file]).cloned().collect()
+        others.chain([&self.file]).cloned().chain(self.module.iter().map(PathBuf::from)).collect()
     }
 }
 
@@ -237,7 +237,7 @@ fn collect(
     ensure!(!args.shown_only, "--shown-only needs a session; of another result, send the output");
     let proof = AnyProof::read_signed(&held.proof)?;
     for path in &args.assets {
-        let digest = files::open_asset("of the run", path)?.digest();
+        let digest = files::open_asset("", path)?.digest();
         let is_asset = proof.proofs().iter().any(|proof| proof.job().assets.contains(&digest));
         ensure!(is_asset, "`{}` is no asset of this run", path.display());
         parts.packed.insert(digest, path.clone());

@@ -2,7 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use compute_host::digest::Digest;
 use compute_host::proof::SliceProof;
@@ -225,17 +225,18 @@ fn a_page_lists_what_a_pack_lists() {
 #[test]
 fn each_copy_of_a_private_file_is_private() {
     let here = Workplace::new();
-    for name in ["in/staff/a", "table", "root/etc/key", "other"] {
+    for name in ["in/staff/a", "far/table", "root/etc/key", "other"] {
         here.file(name, name);
     }
+    symlink("far/table", here.path("table")).unwrap();
     here.file("copy.wat", fixtures::COPY);
     let job = "--module copy.wat --asset t=table";
     here.run(&format!("run in {job} --root root --out out")).output();
     here.run(&format!("run in/staff/a {job} --out one")).output();
     let mode = |path: &str| here.path(path).metadata().unwrap().permissions().mode() & 0o777;
     let set_mode = |path, mode| fs::set_permissions(here.path(path), Permissions::from_mode(mode));
-    let of_page = ["copy.wat", "table", "in/staff/a"];
-    let of_pack = ["in", "in/staff", "out", "out/a.output", "root", "root/etc/key"];
+    let of_page = ["copy.wat", "in", "in/staff", "in/staff/a", "far", "far/table"];
+    let of_pack = ["out", "out/a.output", "root", "root/etc/key"];
     for (number, private) in of_page.into_iter().chain(of_pack).chain(["other"]).enumerate() {
         let usual = mode(private);
         set_mode(private, 0o700).unwrap();
