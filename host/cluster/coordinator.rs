@@ -71,7 +71,8 @@ pub struct Coordinator {
     /// One result in so many is audited; 0 audits none.
     audit_one_in: u64,
     expelled: ExpelledOwners,
-    results: StoredResults,
+    /// Locked during a withdrawal.
+    results: Mutex<StoredResults>,
     next_slice: AtomicU64,
     counts: Mutex<ClusterCounts>,
     on_ask: OnAsk,
@@ -126,6 +127,7 @@ impl Coordinator {
         } = parts;
         let expelled = ExpelledOwners::new(expelled);
         let failed = |error: io::Error| ConnectionError(error.to_string());
+        let owners = expelled.read().map_err(|error| ConnectionError(error.to_string()))?;
         let coordinator = Self {
             id: NodeId::new(random_bytes().map_err(failed)?),
             connection: access.connect("node serve").await?,
@@ -140,9 +142,9 @@ impl Coordinator {
             counts: Mutex::default(),
             on_ask,
             wages,
-            fleet: Mutex::new(FleetState::new(expelled.read().map_err(failed)?, price_max)),
+            fleet: Mutex::new(FleetState::new(owners, price_max)),
             expelled,
-            results,
+            results: Mutex::new(results),
             last_content: Mutex::default(),
             changed: Notify::new(),
             cores: watch::Sender::new(0),
@@ -189,8 +191,14 @@ impl Coordinator {
 
     /// Withdraws the unchecked results of all expelled owners. Blocks the thread.
     pub(crate) fn withdraw_results(&self) -> Result<(), StorageError> {
+        let results = self.results.lock();
         let expelled = Vec::from_iter(self.fleet.lock().expelled().keys().cloned());
-        let withdrawn = self.results.withdraw(&expelled);
+        let withdrawn = results.withdraw(&expelled).and_then(|stored| {
+            expelled.iter().try_fold(stored, |count, owner| {
+                let search = || results.withdraw_evicted(owner, &expelled);
+                Ok(count + self.expelled.search_once(owner, search)?)
+            })
+        });
         match &withdrawn {
             Ok(0) => {}
             Ok(count) => tracing::warn!(
@@ -209,6 +217,7 @@ impl Coordinator {
     /// Gives work to the members of an expelled owner again.
     pub(crate) fn readmit(&self, owner: &OwnerName) -> io::Result<()> {
         self.withdraw_results().map_err(io::Error::other)?;
+        let _no_withdrawal = self.results.lock();
         self.expelled.remove(owner)?;
         self.fleet.lock().readmit(owner);
         Ok(())

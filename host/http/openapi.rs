@@ -99,13 +99,14 @@ const OF_RUNS: [(&str, &str); 3] = [
 ];
 
 /// Paths whose `POST` runs no guest.
-const FREE: [&str; 8] = [
+const FREE: [&str; 9] = [
     "/v1/modules",
     "/v1/assets",
     "/v1/prices",
     "/v1/courier",
     "/v1/accounts",
     "/v1/sessions",
+    "/v1/withdrawn",
     "/cancel",
     "/mark",
 ];

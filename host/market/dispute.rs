@@ -3,6 +3,7 @@
 //! A dispute holds the price of one run, which a true proof costs its buyer. One ledger entry ends
 //! it, and later disputes of that proof only get its verdict.
 
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use compute_base::digest::Digest;
@@ -13,7 +14,7 @@ use utoipa::ToSchema;
 
 use super::account::Account;
 use super::bill::Bill;
-use super::entry::{EntryKind, LedgerEntry, MemberWork};
+use super::entry::{BilledRun, EntryKind, LedgerEntry, MemberWork};
 use super::error::{DisputeError, PaymentError};
 use super::ledger::{Authorship, LedgerRecord};
 use super::market::Market;
@@ -51,7 +52,33 @@ pub enum DisputeVerdict {
     Confirmed,
 }
 
+/// A result that a token has paid for.
+#[derive(PartialEq, Eq, Hash)]
+pub struct SoldResult {
+    pub token: String,
+    pub slice_id: String,
+    pub claim: Digest,
+}
+
 impl Market {
+    /// Returns the sold results for which the members of an owner have earned. Reads all records.
+    pub fn sales_of(&self, owner: &str) -> Result<HashSet<SoldResult>, StorageError> {
+        let (mut claims, mut sales) = (HashSet::new(), HashSet::new());
+        // An earning precedes the charges for its result.
+        self.ledger.for_each(|record| match record {
+            LedgerRecord::Authorship(author) if author.owner == owner => {
+                claims.insert(author.claim);
+            }
+            LedgerRecord::Entry(LedgerEntry { run: Some(run), .. }) => {
+                let BilledRun { token, slice_id, claim, .. } = run;
+                let claim = claim.filter(|claim| claims.contains(claim));
+                sales.extend(claim.map(|claim| SoldResult { token, slice_id, claim }));
+            }
+            _ => {}
+        })?;
+        Ok(sales)
+    }
+
     /// Returns the owners whose members have earned for a sold result.
     pub fn authors(&self, claim: &Digest) -> Vec<String> {
         self.ledger.lock().authors(claim).into_iter().map(|author| author.owner).collect()

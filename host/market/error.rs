@@ -24,7 +24,7 @@ pub enum PaymentError {
     Stopped { cost: Money, unit: String },
     #[error(
         "this `Idempotency-Key` has paid for a result whose proof is no longer stored; repeat it \
-        for free without a quorum, or buy a new quorum with a new key"
+        without a quorum, or buy a new quorum with a new key"
     )]
     ProofGone,
     #[error(transparent)]

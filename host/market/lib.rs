@@ -31,7 +31,7 @@ pub mod command_line;
 
 pub use self::account::Account;
 pub use self::bill::Bill;
-pub use self::dispute::{Dispute, DisputeRuling, DisputeVerdict};
+pub use self::dispute::{Dispute, DisputeRuling, DisputeVerdict, SoldResult};
 pub use self::entry::{CarriedBundles, EntryKind, LedgerEntry, MemberWork};
 pub use self::error::{DisputeError, PaymentError};
 pub use self::identity::{IDEMPOTENCY_KEY, Repeatable};

@@ -1,6 +1,6 @@
 //! Routes of slices and modules.
 //!
-//! * `modules`, `assets`, `slices` and `runs` are the API for module authors and buyers.
+//! * `modules`, `assets`, `slices`, `runs` and `withdrawn` are the API for authors and buyers.
 //! * `schema` has the JSON bodies.
 
 pub mod schema;
@@ -11,6 +11,7 @@ mod modules;
 mod runs;
 pub mod slices;
 mod assets;
+mod withdrawn;
 mod batch;
 
 use axum::Router;
@@ -54,6 +55,7 @@ use crate::service::SliceService;
         output::output,
         output::proof,
         slices::proof,
+        withdrawn::select,
     ),
     components(schemas(ReferenceWorkloadSchema, SliceIdSchema, TaskBody, TaskIdSchema))
 )]
@@ -81,6 +83,7 @@ impl SliceService {
             .at("/v1/runs/{id}/output", get(output::output))
             .at("/v1/runs/{id}/proof", get(output::proof))
             .at("/v1/proofs/{slice_id}", get(slices::proof))
+            .at("/v1/withdrawn", post(withdrawn::select))
             .at("/handlers/{module}", any(handler::call))
             .at("/handlers/{module}/", any(handler::call))
             .at("/handlers/{module}/{*path}", any(handler::call))

@@ -16,6 +16,7 @@ mod billing;
 mod observation;
 mod proof_store;
 mod signed_proofs;
+mod evicted;
 mod evidence;
 mod withdrawal;
 mod proof_writer;
@@ -50,7 +51,7 @@ pub use self::cluster::{
 use self::cluster::{ClusterStep, DispatchThreads};
 pub use self::earnings::{Earnings, Pay};
 #[doc(hidden)]
-pub use self::evidence::{RecordedResult, TenantEvidence, WithdrawnResult};
+pub use self::evidence::{EvidenceFile, RecordedResult, TenantEvidence};
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 #[doc(hidden)]

@@ -3,9 +3,13 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 
+use serde_json::{Value, json};
+
 use crate::fake::FakeMember;
+use crate::selling::{restarted, seller_of_copies, succeeds};
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
-use crate::support::{TestNode, Workplace, blake3};
+use crate::support::seller::{Seller, add_to_config};
+use crate::support::{TestNode, Workplace, blake3, wait_until};
 
 fn is_true(node: &TestNode, slice: &str, options: &str) -> bool {
     let ran = node.post(&format!("/v1/slices?workload=transcode&{options}"), slice.as_bytes());
@@ -68,4 +72,90 @@ async fn each_way_to_an_expulsion_withdraws_unchecked_results() {
 fn after(is_as_expected: bool, node: TestNode) -> TestNode {
     assert!(is_as_expected);
     node
+}
+
+/// Buys a copy of `input` under that slice id.
+fn copy(seller: &Seller, input: &str, policy: &str) -> String {
+    let order = format!("POST /v1/slices?module=copy&id={input}&{policy}");
+    seller.send(&order, &[("accept", "application/octet-stream")], input).text().to_owned()
+}
+
+fn is_withdrawn(seller: &Seller, slice_id: &str, output: &str) -> bool {
+    let output = json!({ "slice_id": slice_id, "blake3": blake3(output) });
+    let (saved, headers) = (json!({ "outputs": [output] }), [("content-type", "application/json")]);
+    seller.send("POST /v1/withdrawn", &headers, &saved.to_string()).json() == saved
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sale_is_withdrawn_whatever_the_store_has_evicted() {
+    let Some(server) = NatsServer::start() else { return };
+    let _honest = Member::of("anna", &server);
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        for proofs_max in [1, 3, 100] {
+            let seller = seller_of_copies(&server, 2);
+            let here = seller.node.here.clone();
+            add_to_config(&here, &format!("[store]\nproofs_max = {proofs_max}"));
+            let seller = restarted(seller, &server);
+            wait_for_members(&seller.node, 2);
+            let order = "POST /v1/slices?module=copy&id=task&owners=mallory";
+            let task = seller.send(order, &[("prefer", "respond-async")], "task").json();
+            let get = |file| {
+                seller.send(
+                    &format!("GET /v1/runs/{}{file}", task["task"].as_str().unwrap()),
+                    &[],
+                    "",
+                )
+            };
+            wait_until("its end", || get("").json()["state"] == "done");
+            assert_eq!(copy(&seller, "true", "owners=anna"), "true");
+            let sold = ["a", "b", "c", "task"];
+            assert!(sold[..3].iter().all(|input| copy(&seller, input, "owners=mallory") == "?"));
+            assert!(!is_withdrawn(&seller, "a", "?"));
+
+            succeeds(&here, "cluster expel mallory");
+            assert_eq!(get("/output").status(), 410, "{proofs_max}");
+            assert!(!is_withdrawn(&seller, "true", "true"));
+            for input in sold {
+                assert_eq!(copy(&seller, input, "here=true"), input, "{proofs_max}");
+                assert!(is_withdrawn(&seller, input, "?") && !is_withdrawn(&seller, input, input));
+            }
+
+            // A second expulsion finds the same sales, and the new results stay.
+            succeeds(&here, "cluster readmit mallory");
+            succeeds(&here, "cluster expel mallory");
+            assert!(sold.iter().all(|input| !is_withdrawn(&seller, input, input)));
+            let listed = succeeds(&here, "cluster withdrawn --json").json();
+            let mut ids = Vec::from_iter(listed.iter().filter_map(|it| it["slice_id"].as_str()));
+            ids.sort_unstable();
+            assert_eq!(ids, sold);
+            assert!(listed.iter().all(|it| it["token"] == "till"));
+            let proven = listed.iter().filter(|it| it["file"] != Value::Null);
+            assert_eq!(proven.count(), proofs_max.min(4));
+
+            // A readmitted liar repeats its lie, which counts only until its next expulsion.
+            for evicting in [&["1", "2", "3"][..], &[], &["4", "5", "6"]] {
+                succeeds(&here, "cluster readmit mallory");
+                wait_for_members(&seller.node, 2);
+                assert_eq!(copy(&seller, "again", "owners=mallory"), "?");
+                for input in evicting {
+                    copy(&seller, input, "here=true");
+                }
+                succeeds(&here, "cluster expel mallory");
+                assert!(is_withdrawn(&seller, "again", "?"), "{proofs_max}, {evicting:?}");
+            }
+            assert_eq!(succeeds(&here, "cluster withdrawn --json").json().len(), sold.len() + 1);
+        }
+    });
+    lies.abort();
+}
+
+#[test]
+fn an_unreadable_expulsion_readmits_nobody() {
+    let Some(server) = NatsServer::start() else { return };
+    let here = Workplace::new();
+    assert_eq!(serve(&here, &server.url()).stop(), 0);
+    here.file("node-data/state/expelled/mallory/reason/unreadable", "");
+    let ran = here.run(&format!("serve --listen 127.0.0.1:0 --cluster {}", server.url()));
+    assert!(ran.code == 2 && ran.stderr.contains("expelled/mallory/reason"), "{ran:?}");
 }

@@ -1,4 +1,4 @@
-//! The reading of a ledger: at a start, after a failure of the disk, and for a check.
+//! The reading of a ledger: at a start, after a failure of the disk, and for a check or a search.
 
 use std::fs::File;
 use std::mem::take;
@@ -20,6 +20,13 @@ impl Ledger {
         let confirmed = confirmed_bytes(path)?;
         read_records(path, &file, 0, confirmed, |_, _| {})?;
         check_length(path, file.metadata().map_err(StorageError::at(path))?.len(), confirmed)
+    }
+
+    /// Gives `each` all records, while others append.
+    pub fn for_each(&self, mut each: impl FnMut(LedgerRecord)) -> Result<(), StorageError> {
+        let file = private_file::open_regular(&self.path).map_err(StorageError::at(&self.path))?;
+        let confirmed = self.state.lock().end;
+        read_records(&self.path, &file, 0, confirmed, |record, _| each(record)).map(drop)
     }
 
     /// Lets a failed ledger go on with all its records, and returns whether it had failed.

@@ -1,5 +1,6 @@
 //! The members' own proofs of withdrawn results, in `withdrawn/OWNER/TOKEN/RESULT/CLAIM.proof`.
-//! They outlast the stored proof, which the next run of the job replaces.
+//! They outlast the stored proof, which the next run of the job replaces. The directory of a token
+//! also has its [`EvictedSale`]s.
 
 use std::fs::{self, DirBuilder, DirEntry, OpenOptions};
 use std::io::{self, Write as _};
@@ -7,19 +8,23 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use super::ProofStore;
+use super::evicted::{self, EvictedSale};
 use crate::base::private_file;
 use crate::digest::Digest;
 use crate::job::{OwnerName, SliceId, Tenant};
-use crate::proof::{Agreement, Blob, JSON_BYTES_MAX, SliceProof};
+use crate::proof::{Agreement, JSON_BYTES_MAX, SliceProof};
 use crate::sandbox::Outcome;
 use crate::storage::{StorageError, if_exists};
 
 pub const DIRECTORY: &str = "withdrawn";
 
-/// An empty file beside the proofs of a result that a later run has too.
+const PROOF: &str = "proof";
+
+/// Extension of an empty file beside the proofs of a result that a later run has too. Its name is
+/// that of the run's owner.
 const CONFIRMED: &str = "confirmed";
 
-/// Stands for no token, and for an owner that release 0.5.0 has not recorded.
+/// Stands for no token, for this node, and for an owner that release 0.5.0 has not recorded.
 const NO_NAME: &str = "_";
 
 /// A result of members.
@@ -50,12 +55,12 @@ impl MemberResult {
 pub struct RecordedResult<'a> {
     pub slice_id: &'a SliceId,
     pub outcome: Outcome,
-    pub output: Blob,
+    pub output: Digest,
 }
 
 impl<'a> RecordedResult<'a> {
     pub fn of(proof: &'a SliceProof) -> Self {
-        Self { slice_id: proof.slice_id(), outcome: proof.outcome(), output: proof.output() }
+        Self { slice_id: proof.slice_id(), outcome: proof.outcome(), output: proof.output().blake3 }
     }
 
     pub fn is_of(self, proof: &SliceProof) -> bool {
@@ -63,7 +68,7 @@ impl<'a> RecordedResult<'a> {
     }
 
     fn directory_name(self) -> String {
-        let text = format!("{} {} {}", self.outcome.code().0, self.output.blake3, self.slice_id);
+        let text = format!("{} {} {}", self.outcome.code().0, self.output, self.slice_id);
         Digest::of(text.as_bytes()).to_string()
     }
 }
@@ -83,37 +88,95 @@ impl TenantEvidence {
 
     /// Returns whether a result is withdrawn, and no later run has confirmed it.
     pub fn has(&self, result: RecordedResult<'_>) -> Result<bool, StorageError> {
-        let directories = existing_in(&self.0, &result.directory_name())?;
-        Ok(existing_in(&directories, CONFIRMED)?.len() < directories.len())
+        for directory in self.directories_of(result)? {
+            if files_in(&directory, CONFIRMED).map_err(StorageError::at(&directory))?.is_empty() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
-    /// Records durably that a new run has this result too.
-    pub fn confirm(&self, result: RecordedResult<'_>) -> Result<(), StorageError> {
-        for directory in existing_in(&self.0, &result.directory_name())? {
-            let written = write(&directory.join(CONFIRMED), b"");
-            let synced = written.and_then(|()| private_file::sync_directory(&directory));
-            synced.map_err(StorageError::at(&directory))?;
+    /// Records durably that a run by `owner`, or else by this node, has this result too.
+    pub fn confirm(
+        &self,
+        result: RecordedResult<'_>,
+        owner: Option<&OwnerName>,
+    ) -> Result<(), StorageError> {
+        for directory in self.directories_of(result)? {
+            let confirm = || {
+                private_file::make_directory(&directory)?;
+                write(&confirmation(&directory, owner), b"")?;
+                private_file::sync_directory(&directory)
+            };
+            confirm().map_err(StorageError::at(&directory))?;
         }
         Ok(())
     }
 
     /// Returns a member's proof of a withdrawn result.
     pub fn proof(&self, result: RecordedResult<'_>) -> Result<Option<SliceProof>, StorageError> {
-        let Some(directory) = existing_in(&self.0, &result.directory_name())?.pop() else {
-            return Ok(None);
-        };
-        let read = || proofs_in(&directory)?.first().map(|file| read_proof(file)).transpose();
-        read().map_err(StorageError::at(&directory))
+        for directory in existing_in(&self.0, &result.directory_name())? {
+            let at = StorageError::at(&directory);
+            if let Some(file) = files_in(&directory, PROOF).map_err(at)?.first() {
+                return read_proof(file).map(Some).map_err(at);
+            }
+        }
+        Ok(None)
     }
+
+    /// Returns a result's directory for each owner whose expulsion withdraws it. The ledger has no
+    /// outputs, so an evicted sale withdraws any result of its slice, which has no directory yet.
+    fn directories_of(&self, result: RecordedResult<'_>) -> Result<Vec<PathBuf>, StorageError> {
+        let (name, mut directories) = (result.directory_name(), Vec::new());
+        for of_token in &self.0 {
+            let (directory, at) = (of_token.join(&name), StorageError::at(of_token));
+            if directory.try_exists().map_err(at)?
+                || EvictedSale::is_in(of_token, result.slice_id.as_str()).map_err(at)?
+            {
+                directories.push(directory);
+            }
+        }
+        Ok(directories)
+    }
+}
+
+/// Takes back what the runs of an expelled owner have confirmed.
+pub fn revoke_confirmations(top: &Path, owner: &OwnerName) -> io::Result<()> {
+    for of_owner in subdirectories(top)? {
+        for of_token in subdirectories(&of_owner)? {
+            for of_result in subdirectories(&of_token)? {
+                if if_exists(fs::remove_file(confirmation(&of_result, Some(owner))))?.is_some() {
+                    private_file::sync_directory(&of_result)?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn confirmation(of_result: &Path, owner: Option<&OwnerName>) -> PathBuf {
+    let name = owner.map_or(NO_NAME.to_owned(), ToString::to_string);
+    of_result.join(name).with_extension(CONFIRMED)
+}
+
+pub fn keep_sales(
+    top: &Path,
+    owner: &OwnerName,
+    tenant: &Tenant,
+    sales: Vec<EvictedSale>,
+) -> io::Result<()> {
+    let of_token = directory_of(top, &owner.to_string(), tenant);
+    private_file::make_directory(&of_token)?;
+    EvictedSale::keep_all(&of_token, sales)
 }
 
 pub fn keep_evidence(top: &Path, tenant: &Tenant, results: &[MemberResult]) -> io::Result<()> {
     let keep = |owner: &str, proof: &SliceProof| {
-        let of_token = top.join(owner).join(tenant.token().unwrap_or(NO_NAME));
+        let of_token = directory_of(top, owner, tenant);
         let directory = of_token.join(RecordedResult::of(proof).directory_name());
         DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
-        if_exists(fs::remove_file(directory.join(CONFIRMED)))?;
-        write(&directory.join(format!("{}.proof", proof.claim_digest())), &proof.to_bytes())
+        files_in(&directory, CONFIRMED)?.iter().try_for_each(fs::remove_file)?;
+        write(&directory.join(format!("{}.{PROOF}", proof.claim_digest())), &proof.to_bytes())
     };
     for MemberResult { proof, authors, .. } in results {
         authors.iter().try_for_each(|(owner, proof)| keep(&owner.to_string(), proof))?;
@@ -124,32 +187,55 @@ pub fn keep_evidence(top: &Path, tenant: &Tenant, results: &[MemberResult]) -> i
     private_file::sync_file_system(top)
 }
 
-/// The evidence of one withdrawn result.
-pub struct WithdrawnResult {
-    pub owner: Option<String>,
-    pub token: Option<String>,
-    pub file: PathBuf,
+fn directory_of(top: &Path, owner: &str, tenant: &Tenant) -> PathBuf {
+    top.join(owner).join(tenant.token().unwrap_or(NO_NAME))
 }
 
-impl WithdrawnResult {
-    /// Lists those in a state directory, by owner and token.
+/// A file with withdrawn results.
+pub struct EvidenceFile {
+    pub owner: Option<String>,
+    pub token: Option<String>,
+    pub path: PathBuf,
+    /// Whether it is a member's proof; otherwise it has evicted sales.
+    pub is_proof: bool,
+}
+
+impl EvidenceFile {
+    /// Lists those in a state directory, by owner and token. The proofs of a token come first.
     pub fn all_in(state: &Path) -> io::Result<Vec<Self>> {
         let name =
             |path: &Path| Some(path.file_name()?.to_str().filter(|it| *it != NO_NAME)?.into());
         let mut all = Vec::new();
         for of_owner in subdirectories(&state.join(DIRECTORY))? {
             for of_token in subdirectories(&of_owner)? {
-                let result = |file| Self { owner: name(&of_owner), token: name(&of_token), file };
+                let file = |path, is_proof| Self {
+                    owner: name(&of_owner),
+                    token: name(&of_token),
+                    path,
+                    is_proof,
+                };
                 for of_result in subdirectories(&of_token)? {
-                    all.extend(proofs_in(&of_result)?.into_iter().map(result));
+                    all.extend(files_in(&of_result, PROOF)?.into_iter().map(|it| file(it, true)));
                 }
+                let sales = files_in(&of_token, evicted::EXTENSION)?;
+                all.extend(sales.into_iter().map(|it| file(it, false)));
             }
         }
         Ok(all)
     }
 
-    pub fn proof(&self) -> io::Result<SliceProof> {
-        read_proof(&self.file)
+    /// Returns the token and the claim of a member's proof, by its path.
+    pub(super) fn into_claim(self) -> Option<(String, Digest)> {
+        self.token.zip(self.path.file_stem()?.to_str()?.parse().ok())
+    }
+
+    /// Returns the slice id and the claim of each result.
+    pub fn results(&self) -> io::Result<Vec<(String, Digest)>> {
+        if self.is_proof {
+            let proof = read_proof(&self.path)?;
+            return Ok(vec![(proof.slice_id().to_string(), proof.claim_digest())]);
+        }
+        Ok(EvictedSale::all_in(&self.path)?.into_iter().map(|it| (it.slice_id, it.claim)).collect())
     }
 }
 
@@ -168,13 +254,16 @@ fn subdirectories(directory: &Path) -> io::Result<Vec<PathBuf>> {
     sorted_entries(directory, |entry| !entry.file_type().is_ok_and(|kind| kind.is_file()))
 }
 
-fn proofs_in(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    sorted_entries(directory, |entry| entry.path().extension().is_some_and(|it| it == "proof"))
+fn files_in(directory: &Path, extension: &str) -> io::Result<Vec<PathBuf>> {
+    sorted_entries(directory, |entry| entry.path().extension().is_some_and(|it| it == extension))
 }
 
-fn sorted_entries(directory: &Path, is_wanted: fn(&DirEntry) -> bool) -> io::Result<Vec<PathBuf>> {
+fn sorted_entries(
+    directory: &Path,
+    is_wanted: impl Fn(&DirEntry) -> bool,
+) -> io::Result<Vec<PathBuf>> {
     let entries = if_exists(fs::read_dir(directory))?.into_iter().flatten();
-    let entries = entries.filter(|entry| entry.as_ref().map_or(true, is_wanted));
+    let entries = entries.filter(|entry| entry.as_ref().map_or(true, &is_wanted));
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.sort();
     Ok(paths)

@@ -65,7 +65,14 @@ impl RunnerCore {
         digest: Digest,
     ) -> Result<Option<RunAnswer>, RunError> {
         let (tenant, id) = key;
-        let in_memory = self.in_memory(key);
+        let mut in_memory = self.in_memory(key);
+        // An expulsion finds a member's result by its note, which goes when the store evicts it.
+        if let Some(store) = &self.store
+            && in_memory.as_ref().is_some_and(|result| result.member_proof.is_some())
+            && store.note(tenant, id)?.author.is_none()
+        {
+            in_memory = None;
+        }
         let known = match (in_memory, &self.store) {
             (Some(result), _) => Some(RunAnswer { result, source: CacheSource::Memory }),
             (None, Some(store)) => match self.stored(tenant, id)? {

@@ -1,11 +1,19 @@
 //! Withdrawal of the results of members. A withdrawn result answers no further request, and its
 //! output is not served. Its proof stays readable for a dispute.
 
+use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
-use super::evidence::{DIRECTORY, MemberResult, RecordedResult, TenantEvidence, keep_evidence};
+use compute_market::SoldResult;
+
+use super::evicted::EvictedSale;
+use super::evidence::{
+    DIRECTORY, EvidenceFile, MemberResult, RecordedResult, TenantEvidence, keep_evidence,
+    keep_sales, revoke_confirmations,
+};
 use super::{RunMark, RunResult, RunnerCore, WorkloadRunner};
 use crate::job::{OwnerName, SliceId, Tenant};
+use crate::proof::SliceProof;
 use crate::storage::StorageError;
 
 /// Results that share a sync.
@@ -41,6 +49,49 @@ impl StoredResults {
         }
         // A write that fails meanwhile ends a list early.
         store.check().map(|()| count)
+    }
+
+    /// Does the same afterwards for the results of one of these owners whose proofs are evicted:
+    /// those that it has confirmed, and the sold ones, even if audited. Reads the whole ledger.
+    pub fn withdraw_evicted(
+        &self,
+        owner: &OwnerName,
+        expelled: &[OwnerName],
+    ) -> Result<usize, StorageError> {
+        let Some(core) = self.0.upgrade() else { return Ok(0) };
+        let Some(store) = &core.store else { return Ok(0) };
+        let top = store.directory().join(DIRECTORY);
+        revoke_confirmations(&top, owner).map_err(StorageError::at(&top))?;
+        let Some(billing) = core.billing.get() else { return Ok(0) };
+        let files = EvidenceFile::all_in(store.directory()).map_err(StorageError::at(&top))?;
+        let proven: HashSet<_> = files.into_iter().filter_map(EvidenceFile::into_claim).collect();
+        let is_expelled = |name: &String| name.parse().is_ok_and(|it| expelled.contains(&it));
+        let (mut evicted, mut later) = (HashMap::<Tenant, Vec<_>>::new(), Vec::new());
+        for SoldResult { token, slice_id, claim } in billing.market.sales_of(&owner.to_string())? {
+            let (Ok(tenant), Ok(id)) = (token.parse(), slice_id.parse()) else { continue };
+            let stored = store.proof(&tenant, &id)?;
+            if stored.as_ref().is_some_and(|it| it.claim_digest() == claim)
+                || proven.contains(&(token, claim))
+                || !billing.market.authors(&claim).iter().all(is_expelled)
+            {
+                continue;
+            }
+            if store.note(&tenant, &id)?.mark != Some(RunMark::Withdrawn) {
+                later.extend(stored.map(|proof| (tenant.clone(), proof)));
+            }
+            evicted.entry(tenant).or_default().push(EvictedSale { slice_id, claim });
+        }
+        let count = evicted.values().flatten().count();
+        for (tenant, sales) in evicted {
+            keep_sales(&top, owner, &tenant, sales).map_err(StorageError::at(&top))?;
+        }
+        for (tenant, proof) in later {
+            let unaudited =
+                core.member_result(&tenant, proof.slice_id())?.filter(|it| !it.is_audited);
+            let owners = unaudited.iter().flat_map(|it| &it.authors).map(|(owner, _)| owner);
+            core.vouch(&tenant, &proof, &Vec::from_iter(owners))?;
+        }
+        Ok(count)
     }
 }
 
@@ -94,10 +145,9 @@ impl RunnerCore {
         keep_evidence(&top, tenant, &results).map_err(StorageError::at(&top))?;
         let proofs = Vec::from_iter(results.into_iter().map(|result| result.proof));
         store.mark(tenant, &proofs, RunMark::Withdrawn)?;
-        // The mark goes when the store evicts the proof.
-        proofs
-            .iter()
-            .for_each(|it| self.results.invalidate(&(tenant.clone(), it.slice_id().clone())));
+        for proof in proofs {
+            self.results.invalidate(&(tenant.clone(), proof.slice_id().clone()));
+        }
         Ok(())
     }
 
@@ -108,9 +158,25 @@ impl RunnerCore {
             store
                 .edit_notes(tenant, std::slice::from_ref(&new.proof), |it| it.is_audited = true)?;
         }
-        let Some(evidence) = TenantEvidence::open(Some(store), tenant)? else { return Ok(()) };
-        let is_trusted =
-            new.pay.is_empty() || new.pay.iter().any(|it| !self.has_expelled(&it.owner));
-        if is_trusted { evidence.confirm(RecordedResult::of(&new.proof)) } else { Ok(()) }
+        let owners = new.pay.iter().filter(|_| !new.is_audited).map(|pay| &pay.owner);
+        self.vouch(tenant, &new.proof, &Vec::from_iter(owners))
+    }
+
+    /// Confirms a withdrawn result by a run of these owners; without any, by one of this node.
+    fn vouch(
+        &self,
+        tenant: &Tenant,
+        proof: &SliceProof,
+        owners: &[&OwnerName],
+    ) -> Result<(), StorageError> {
+        let Some(evidence) = TenantEvidence::open(self.store.as_ref(), tenant)? else {
+            return Ok(());
+        };
+        let result = RecordedResult::of(proof);
+        if owners.is_empty() {
+            return evidence.confirm(result, None);
+        }
+        let mut trusted = owners.iter().filter(|owner| !self.has_expelled(owner));
+        trusted.try_for_each(|owner| evidence.confirm(result, Some(owner)))
     }
 }

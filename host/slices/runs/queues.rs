@@ -332,7 +332,7 @@ impl ListedKind for SliceKind {
         let &TaskOutcome::Done { ref slice_id, outcome, output } = outcome else {
             return Ok(false);
         };
-        evidence.has(RecordedResult { slice_id, outcome, output })
+        evidence.has(RecordedResult { slice_id, outcome, output: output.blake3 })
     }
 
     fn end(outcome: &TaskOutcome) -> ListedEnd<'_> {

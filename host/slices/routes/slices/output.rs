@@ -72,7 +72,11 @@ impl EndedRun {
     }
 
     const fn result(&self) -> RecordedResult<'_> {
-        RecordedResult { slice_id: &self.slice_id, outcome: self.outcome, output: self.output }
+        RecordedResult {
+            slice_id: &self.slice_id,
+            outcome: self.outcome,
+            output: self.output.blake3,
+        }
     }
 
     /// Returns the stored proof. Reads the disk.

@@ -163,7 +163,7 @@ async fn log_of(
         TaskPhase::Ended(TaskOutcome::Done { ref slice_id, outcome, output })
             if outcome != Outcome::Done =>
         {
-            RecordedResult { slice_id, outcome, output }
+            RecordedResult { slice_id, outcome, output: output.blake3 }
         }
         _ => return Ok(None),
     };

@@ -1,0 +1,92 @@
+//! The route by which a client finds the withdrawn ones among the outputs that it has saved.
+
+use axum::Json;
+use axum::extract::{Request, State};
+use compute_interface::access::Permission;
+use compute_interface::auth::Caller;
+use compute_interface::negotiate::{JSON, check_content_type};
+use compute_interface::problem::HttpProblem;
+use compute_interface::schema::{DigestSchema, SliceIdSchema};
+use compute_interface::spool::BodySpool;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+use crate::digest::Digest;
+use crate::job::{SliceId, Tenant};
+use crate::runner::{RecordedResult, TenantEvidence};
+use crate::sandbox::Outcome;
+use crate::service::SliceService;
+
+/// Room for a thousand outputs with the longest slice ids.
+const BODY_BYTES_MAX: u64 = 512 << 10;
+
+/// Outputs of runs that have ended as `done`.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = SavedOutputs)]
+pub struct SavedOutputsBody {
+    outputs: Vec<SavedOutputBody>,
+}
+
+/// An output, as its proof names it.
+#[derive(Deserialize, Serialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = SavedOutput)]
+struct SavedOutputBody {
+    #[schema(value_type = SliceIdSchema)]
+    slice_id: String,
+    #[schema(value_type = DigestSchema)]
+    blake3: Digest,
+}
+
+/// Selects the withdrawn outputs.
+///
+/// An expelled member of the cluster has computed them, so they may be false. Send their slices
+/// again.
+#[utoipa::path(
+    post, path = "/v1/withdrawn", operation_id = "selectWithdrawn", tag = "slices",
+    request_body = SavedOutputsBody,
+    responses(
+        (status = 200, body = SavedOutputsBody, description = "Those that are withdrawn."),
+        (status = 413, description = "The body is longer than 512 KiB."),
+        (status = 415, description = "The `Content-Type` is not `application/json`, or the body \
+            has a `Content-Encoding`."),
+        (status = 422, description = "The body is invalid."),
+    ),
+)]
+pub async fn select(
+    State(service): State<SliceService>,
+    caller: Caller,
+    request: Request,
+) -> Result<Json<SavedOutputsBody>, HttpProblem> {
+    caller.require(Permission::Run)?;
+    check_content_type(request.headers(), &[JSON])?;
+    let (pools, owner) = (&service.pools, &caller.tenant);
+    let mut memory = pools.memory_of(owner)?;
+    let spool = BodySpool { pools, owner, bytes_max: BODY_BYTES_MAX };
+    let text = spool.collect(request, &mut memory).await?;
+    let saved = serde_json::from_slice(&text).map_err(malformed)?;
+    let withdrawn = service.read_for(&caller, |service, tenant| among(saved, service, tenant));
+    withdrawn.await?.map(Json)
+}
+
+fn among(
+    saved: SavedOutputsBody,
+    service: &SliceService,
+    tenant: &Tenant,
+) -> Result<SavedOutputsBody, HttpProblem> {
+    let evidence = TenantEvidence::open(service.runner.store(), tenant)?;
+    let mut outputs = Vec::new();
+    for saved in saved.outputs {
+        let slice_id: &SliceId = &saved.slice_id.parse().map_err(malformed)?;
+        let result = RecordedResult { slice_id, outcome: Outcome::Done, output: saved.blake3 };
+        if evidence.as_ref().map_or(Ok(false), |evidence| evidence.has(result))? {
+            outputs.push(saved);
+        }
+    }
+    Ok(SavedOutputsBody { outputs })
+}
+
+fn malformed(error: impl std::error::Error) -> HttpProblem {
+    HttpProblem::malformed(format!("the list of outputs is invalid: {error}"))
+}
