@@ -5,11 +5,12 @@ from __future__ import annotations
 import os
 import sys
 import time
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
-from typing import NamedTuple
+from typing import Callable, NamedTuple
 
 from .checking import JobProof
 from .errors import ComputeError, FalseResponse, MapFailed, NodeError
@@ -20,6 +21,7 @@ from .peer import Guest, Peer
 from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
 from .run import Result, fetch_proof, replace_file, run_slice
 from .sources import FileName, digest_of, refuse_url
+from .withdrawn import find_withdrawn
 
 # Errors of a file or its run. Any other one, such as a wrong token, concerns all files.
 STATUSES_OF_ONE = (408, 409, 413, 422, 504)
@@ -69,12 +71,10 @@ def run_files(
         order = order.having({"job.assets": [digest_of(it)["blake3"] for it in asset_list(job)]})
     own = peer.another()
 
-    def run_item(item: Item) -> Result:
+    def run_item(item: Item, reuses: bool) -> Result:
         if item.target is None or item.proof is None:
             return run_slice(own, guest, item.file, None, True, job)
-        result = None
-        if not job.get("no_cache"):
-            result = find_result(own, order, item.file, item.target, item.proof)
+        result = find_result(own, order, item.file, item.target, item.proof) if reuses else None
         if result is None:
             if item.named and is_same_file(item.target, item.named):
                 item.named.unlink()
@@ -90,9 +90,26 @@ def run_files(
             raise FileExistsError(f"`{item.named}` is another file; choose another `out`")
         return replace(result, path=item.named)
 
+    with own.connection.client:
+        results = run_all(own, partial(run_item, reuses=not job.get("no_cache")), items, jobs)
+        # The node may expel a member at any time, also during this call.
+        if withdrawn := find_withdrawn(own.connection, results):
+            again = [items[index] for index in withdrawn]
+            rule = "the node has withdrawn the results of these files, so they run again"
+            LOG.warning("%s: %s", rule, first_of([str(item.file) for item in again]))
+            new = run_all(own, partial(run_item, reuses=False), again, jobs)
+            for index, result in zip(withdrawn, new):
+                results[index] = result
+    return [replace(result, _connection=peer.connection) for result in results]
+
+
+def run_all(
+    own: Peer, run_item: Callable[[Item], Result], items: Sequence[Item], jobs: int
+) -> list[Result]:
+    """Returns the result of each item. An error of all items aborts the connection."""
     errors: dict[Path, Exception] = {}
     progress = Progress(len(items))
-    with own.connection.client, ThreadPoolExecutor(jobs) as pool:
+    with ThreadPoolExecutor(jobs) as pool:
         running = {pool.submit(run_item, item): item.file for item in items}
         try:
             for ended, run in enumerate(as_completed(running), 1):
@@ -112,7 +129,7 @@ def run_files(
             progress.end()
     if errors:
         raise MapFailed(errors, len(items))
-    return [replace(run.result(), _connection=peer.connection) for run in running]
+    return [run.result() for run in running]
 
 
 def concerns_one(error: Exception) -> bool:

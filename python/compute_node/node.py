@@ -172,7 +172,7 @@ class Node:
 
         A result that is there already is skipped, if its proof is of the same bytes, module,
         options and node. So after an error or Ctrl-C, the same call runs only what is missing.
-        `no_cache` runs all again.
+        `no_cache` runs all again. A result that the node has withdrawn is replaced.
 
         If some files have no result, the others are finished, and `MapFailed` then has the errors.
         """

@@ -2,6 +2,7 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Command;
 
 use serde_json::{Value, json};
 
@@ -9,7 +10,7 @@ use crate::fake::FakeMember;
 use crate::selling::{restarted, seller_of_copies, succeeds};
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
 use crate::support::seller::{Seller, add_to_config};
-use crate::support::{TestNode, Workplace, blake3, wait_until};
+use crate::support::{TestNode, Workplace, blake3, require, root, wait_until};
 
 fn is_true(node: &TestNode, slice: &str, options: &str) -> bool {
     let ran = node.post(&format!("/v1/slices?workload=transcode&{options}"), slice.as_bytes());
@@ -146,6 +147,37 @@ async fn a_sale_is_withdrawn_whatever_the_store_has_evicted() {
             }
             assert_eq!(succeeds(&here, "cluster withdrawn --json").json().len(), sold.len() + 1);
         }
+    });
+    lies.abort();
+}
+
+const MAP: &str = r#"
+import sys
+sys.path.insert(0, sys.argv[1])
+from compute_node import Node
+with Node(sys.argv[2], token=sys.argv[3]) as node:
+    print(*(result.output.decode() for result in node.map("copy", "letters", out="copies")))
+"#;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_map_in_python_replaces_its_withdrawn_files() {
+    let Some(server) = NatsServer::start().filter(|_| require("python-client")) else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        let (seller, buyer) = (seller_of_copies(&server, 1), Workplace::new());
+        let map = |letter: &str| {
+            buyer.file(format!("letters/{letter}"), letter);
+            let mut python = Command::new("python3");
+            python.args(["-B", "-c", MAP]).arg(root().join("python")).arg(seller.node.url());
+            python.arg(seller.bearer.trim_start_matches("Bearer ")).current_dir(buyer.path("."));
+            let ran = python.output().unwrap();
+            assert!(ran.status.success(), "{ran:?}");
+            String::from_utf8(ran.stdout).unwrap()
+        };
+        assert_eq!([map("a"), map("b")], ["?\n", "? ?\n"]);
+        succeeds(&seller.node.here, "cluster expel mallory");
+        assert_eq!([map("c"), map("c")], ["a b c\n"; 2]);
+        assert_eq!(seller.kinds()[1..], ["charge"; 5]);
     });
     lies.abort();
 }

@@ -1,0 +1,41 @@
+"""Results that a node has withdrawn, because it no longer trusts the member that computed them."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from functools import partial
+
+from .connection import Connection
+from .errors import NodeError, reading_response
+from .proof import read_proof
+from .run import Result
+from .sources import Body
+
+# Outputs in one request.
+OUTPUTS_MAX = 1_000
+
+
+def find_withdrawn(connection: Connection, results: Sequence[Result]) -> list[int]:
+    """Returns the indices of the withdrawn results."""
+    indices: list[int] = []
+    for start in range(0, len(results), OUTPUTS_MAX):
+        proofs = (read_proof(result.proof) for result in results[start : start + OUTPUTS_MAX])
+        outputs = [{"slice_id": it["slice_id"], "blake3": it["output"]["blake3"]} for it in proofs]
+        data = json.dumps({"outputs": outputs}).encode()
+        try:
+            text = connection.read(
+                "POST",
+                "/v1/withdrawn",
+                headers={"Content-Type": "application/json"},
+                body=partial(Body, len(data), [data]),
+            )
+        except NodeError as error:
+            # A node before 0.6.0 withdraws nothing.
+            if error.code == "not_found":
+                return []
+            raise
+        with reading_response():
+            withdrawn = list(json.loads(text)["outputs"])
+        indices += [at for at, output in enumerate(outputs, start) if output in withdrawn]
+    return indices
