@@ -328,11 +328,9 @@ impl Courier {
         }
         // The store has the acknowledgement on disk before anybody gets it.
         let acknowledgement = self.acknowledge(delivery)?;
-        let (stated, unsealed) = match self.examine(statement.clone(), &written) {
-            // One bad read looks like a bad increment, whose refusal is final.
-            Err(DeliveryRefusal::WrongIncrement(_)) => self.examine(statement, &written)?,
-            examined => examined?,
-        };
+        // One bad read can look like a bad increment, whose refusal is final.
+        let examined = self.examine(statement.clone(), &written);
+        let (stated, unsealed) = examined.or_else(|_| self.examine(statement, &written))?;
         let written = unsealed.unwrap_or(written);
         let delivery = acknowledgement.delivery();
         let unpublished = self.inbox_record(&delivery.carrier);
