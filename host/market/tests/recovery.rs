@@ -87,12 +87,12 @@ fn an_index_of_an_earlier_version_is_built_again() {
     let (figures, books) = (shop.figures(), shop.directory.path().join("ledger.index/books"));
     shop = shop.restart(100);
     let saved = String::from_utf8(fs::read(&books).unwrap().split_off(32)).unwrap();
-    for version in [3, 2] {
-        let text = saved.replacen("\"version\":3", &format!("\"version\":{version}"), 1);
+    for version in [4, 3] {
+        let text = saved.replacen("\"version\":4", &format!("\"version\":{version}"), 1);
         let digest = Digest::of(text.as_bytes());
         fs::write(&books, [digest.as_bytes(), text.as_bytes()].concat()).unwrap();
         shop = shop.restart(100);
-        assert_eq!((shop.figures(), books.exists()), (figures, version == 3));
+        assert_eq!((shop.figures(), books.exists()), (figures, version == 4));
     }
 }
 
