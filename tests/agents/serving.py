@@ -92,7 +92,7 @@ async def on_a_remote(node: Node) -> None:
         assert text.startswith("42") and "private files (`late.pem`)" in text, text
         refusal, _ = await run(client, "1", fails=True)
         assert "--cost-max" in refusal and "no file was changed" in refusal, refusal
-    async with connect(node, "--dir", "marked", "--on", "seller") as client:
+    async with connect(node, "--dir", "raising", "--on", "seller", "--cost-max", "1") as client:
         await run(client, "1 / 0", fails=True)
     newest = node.output("list", "--json", "--token", "buyer").splitlines()[0]
     assert json.loads(newest)["mark"] == "failed", newest
