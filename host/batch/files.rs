@@ -1,7 +1,7 @@
 //! Reads assets, and probes output directories.
 
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
@@ -22,12 +22,25 @@ pub fn is_private(path: &Path) -> bool {
     path.metadata().is_ok_and(|it| it.mode() & if it.is_dir() { 0o001 } else { 0o004 } == 0)
 }
 
-/// Returns whether a file, or a directory above it, is private. The current directory and those
-/// above it do not count, because a home directory is often private.
-pub fn is_out_of_reach(path: &Path) -> bool {
-    let here = std::env::current_dir().unwrap_or_default();
-    let real = path.canonicalize().unwrap_or_default();
-    real.ancestors().take_while(|above| !here.starts_with(above)).any(is_private)
+/// Returns a private file among `sources`, or a private directory above one, which would not
+/// protect a copy in `directory`.
+pub fn private_outside<'a>(
+    sources: impl IntoIterator<Item = &'a Path>,
+    directory: &Path,
+) -> Option<PathBuf> {
+    let directory = existing_part_of(directory).unwrap_or_default();
+    sources.into_iter().find_map(|source| {
+        let real = source.canonicalize().ok()?;
+        let mut outside = real.ancestors().take_while(|above| !directory.starts_with(above));
+        outside.find(|it| is_private(it)).map(Path::to_owned)
+    })
+}
+
+/// Resolves the part of a path that exists. Returns `None` if a `..` in the rest could leave that.
+fn existing_part_of(path: &Path) -> Option<PathBuf> {
+    let path = Path::new(".").join(path);
+    let mut above = path.ancestors();
+    above.find(|it| it.exists() || it.file_name().is_none())?.canonicalize().ok()
 }
 
 /// Returns true if `directory` distinguishes names that differ only in case.

@@ -2,6 +2,7 @@
 
 mod read;
 mod check;
+mod privacy;
 mod disclosure;
 mod pack;
 mod page;

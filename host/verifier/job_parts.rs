@@ -24,7 +24,7 @@ use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 use compute_slices::batch::StoredAssets as _;
 use compute_slices::job::{
-    Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, limits_of,
+    Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, is_reference, limits_of,
 };
 use compute_slices::modules::{ProofParts, StoredError};
 use compute_slices::verdict::Verdict;
@@ -314,11 +314,21 @@ impl JobParts {
                 let entries = walk(path)?.into_iter().filter(|(_, kind)| !kind.is_symlink());
                 sources.extend(entries.map(|(name, _)| path.join(name)));
             }
-            if self.models.asset_at(path).is_none() {
+            // A module or a model can be named as a stored one.
+            if path.exists() && self.models.asset_at(path).is_none() {
                 sources.push(path.clone());
             }
         }
         Ok(sources)
+    }
+
+    /// Returns whether a part is in the proof or its pack, or is one that anybody can get.
+    pub(crate) fn needs_no_store(&self, evidence: &Evidence, digest: &Digest) -> bool {
+        evidence.texts.contains_key(digest)
+            || self.packed.contains_key(digest)
+            || program_name(digest).is_some()
+            || is_reference(digest)
+            || python_data::VERSIONS.iter().any(|version| version.root() == *digest)
     }
 
     /// Returns the arguments of a job. Those of the user must be the right ones.

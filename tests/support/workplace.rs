@@ -148,10 +148,11 @@ impl Ran {
         command.output().expect("the program can be started").into()
     }
 
-    /// Returns standard error without the report of `verify`, and the files of a page.
+    /// Returns standard error without the report of `verify`, and what describes a pack or a page.
     fn messages(&self) -> String {
+        let of_copy = ["page: ", "note: only you can read"];
         let is_message =
-            |line: &&str| !REPORT.iter().chain(&["page: "]).any(|start| line.starts_with(start));
+            |line: &&str| !REPORT.iter().chain(&of_copy).any(|start| line.starts_with(start));
         self.stderr.split_inclusive('\n').filter(is_message).collect()
     }
 

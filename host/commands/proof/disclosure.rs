@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use serde_json::{Value, json};
 
+use super::privacy::Privacy;
 use crate::print_error;
 use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, describe_files, files_of_steps};
-use compute_batch::files::is_out_of_reach;
 use compute_batch::left_out::first_of;
 use compute_verifier::pack::{EntryContent, PackContents};
 
@@ -39,27 +39,31 @@ pub struct Disclosure {
     pub is_from_pack: bool,
 }
 
-#[derive(Default)]
 pub struct DisclosedFiles {
     pub listing: String,
     /// The ignored and the private files of each session, for `--json`.
     pub sensitive: Vec<Value>,
-    /// Set if other users cannot read one of the files, or if there are environment variables.
-    pub is_private: bool,
+    pub privacy: Privacy,
 }
 
 impl Disclosure {
     /// Warns of all that the sender may not expect, and returns the complete list.
     pub fn review(&self, contents: &mut PackContents) -> anyhow::Result<DisclosedFiles> {
         let variables = contents.variables()?;
-        let is_private = !variables.is_empty() || self.has_private(contents.sources());
-        let mut disclosed = DisclosedFiles { is_private, ..DisclosedFiles::default() };
+        let mut privacy = self.privacy(contents.sources());
+        if let Some(part) = contents.stored_part() {
+            privacy.private_part = Some(format!("`{part}` from the node's store"));
+        }
+        if !variables.is_empty() {
+            privacy.private_part = Some("environment variables".into());
+        }
+        let mut sensitive = Vec::new();
         for directory in sessions_in(contents) {
             self.name_files(&directory, contents)?;
             if !self.is_from_pack {
                 let files = SensitiveFiles::of_session(&Path::new(".").join(&directory))?;
-                disclosed.is_private |= !files.private.is_empty();
-                disclosed.sensitive.extend(self.warn_of_sensitive_files(&directory, &files));
+                privacy.add_session(&files);
+                sensitive.extend(self.warn_of_sensitive_files(&directory, &files));
             }
         }
         if !self.has_chosen_hidden {
@@ -71,16 +75,16 @@ impl Disclosure {
         for part in &contents.uncovered {
             print_error("note", &format_args!("left out: {}", part.detail));
         }
-        disclosed.listing = contents.listing()?.join("\n") + "\n";
-        Ok(disclosed)
+        Ok(DisclosedFiles { listing: contents.listing()?.join("\n") + "\n", sensitive, privacy })
     }
 
-    /// Returns whether other users cannot read a named path, or one of the sources.
-    pub fn has_private<'a>(&'a self, sources: impl Iterator<Item = &'a Path>) -> bool {
+    /// Returns the privacy of a copy of the named paths and of these sources.
+    pub fn privacy<'a>(&self, sources: impl Iterator<Item = &'a Path>) -> Privacy {
         // A journal and an opened pack are always private, whatever their files were.
         let is_copy = |it: &Path| self.is_from_pack || it.iter().any(|it| it == Journal::DIRECTORY);
-        let named = self.named.iter().map(PathBuf::as_path);
-        named.chain(sources.filter(|it| !is_copy(it))).any(is_out_of_reach)
+        let originals = sources.filter(|it| !is_copy(it)).map(Path::to_owned);
+        let sources = self.named.iter().cloned().chain(originals).collect();
+        Privacy { noun: self.noun, private_part: None, sources }
     }
 
     /// A journal has its files under their digests.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use indicatif::HumanBytes;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs};
 use crate::proof_args::ProofArgs;
@@ -86,21 +86,23 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         has_chosen_hidden: args.proof.filter.hidden,
         is_from_pack: false,
     };
-    let disclosed = disclosure.review(&mut contents).with_context(context)?;
-    let new_files = new_files.private_if(disclosed.is_private);
+    let DisclosedFiles { listing, sensitive, privacy } =
+        disclosure.review(&mut contents).with_context(context)?;
+    let new_files = privacy.protect(&out, new_files);
     let file = new_files.begin(&out)?;
     let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
     written.with_context(context)?.flush()?;
     file.as_file().sync_all()?;
     let digest = digest_of(&mut file.reopen()?)?;
     new_files.place(file, &out, &digest)?;
-    list(&contents, &out, disclosed, args.json)
+    list(&contents, &out, &listing, sensitive, args.json)
 }
 
 fn list(
     contents: &PackContents,
     out: &Path,
-    DisclosedFiles { listing, sensitive, .. }: DisclosedFiles,
+    listing: &str,
+    sensitive: Vec<Value>,
     json: bool,
 ) -> anyhow::Result<ExitStatus> {
     let (file, bytes) = (out.to_string_lossy(), out.metadata()?.len());

@@ -11,6 +11,7 @@ use clap::Args;
 use indicatif::HumanBytes;
 
 use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs};
+use super::privacy::Privacy;
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
@@ -75,7 +76,7 @@ struct CollectedPage {
     title: String,
     html: String,
     listing: String,
-    is_private: bool,
+    privacy: Privacy,
 }
 
 pub const PAGE_EXAMPLES: &str = "\
@@ -107,11 +108,11 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     }
     read_each(&args.file, None, session, check_result)?;
     let mut read = args.named_files();
-    let CollectedPage { title, html, listing, is_private } = collect(args, session, &mut read)?;
+    let CollectedPage { title, html, listing, privacy } = collect(args, session, &mut read)?;
     let files = embedded_files(&html);
     let read = read.iter().map(PathBuf::as_path);
     let remedy = "name another file for the page; the input goes after --input";
-    let new_files = NewFiles::new(session.made_files(), read, remedy).private_if(is_private);
+    let new_files = NewFiles::new(session.made_files(), read, remedy);
     let new_files = new_files.replace_only("a page that this node has made", move |there| {
         let is_own_page = there.is_made && PathKind::of(there.path) == PathKind::Page;
         is_own_page || embeds_only(there.path, &files)
@@ -121,7 +122,10 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     // `.` has no name.
     let name = if name.file_name().is_some() { name } else { title.into() };
     let beside = || PathBuf::from(format!("{}.html", stem_of(&name).display()));
-    put(&args.page.clone().unwrap_or_else(beside), &html, &listing, &new_files)
+    let out = args.page.clone().unwrap_or_else(beside);
+    let new_files =
+        if out == Path::new("-") { new_files } else { privacy.protect(&out, new_files) };
+    put(&out, &html, &listing, &new_files)
 }
 
 /// Refuses a result that a browser cannot verify, or that has a false file.
@@ -188,9 +192,11 @@ fn collect_shown(
         );
         print_error("warning", &warning);
     }
-    let is_private = disclosure.has_private(iter::empty())
-        || !disclosure.is_from_pack && !sensitive.private.is_empty();
-    Ok(CollectedPage { title, html, listing, is_private })
+    let mut privacy = disclosure.privacy(iter::empty());
+    if !disclosure.is_from_pack {
+        privacy.add_session(&sensitive);
+    }
+    Ok(CollectedPage { title, html, listing, privacy })
 }
 
 /// Collects what a buyer needs. Says what is missing, because the page then checks less.
@@ -217,8 +223,8 @@ fn collect(
     let mut finish = |mut contents: PackContents, packed: Packed| {
         read.extend(contents.sources().map(Path::to_owned));
         contents.missing.iter().for_each(|why| note_missing(why));
-        let DisclosedFiles { listing, is_private, .. } = disclosure.review(&mut contents)?;
-        Ok(CollectedPage { html: packed.page(), title: packed.title, listing, is_private })
+        let DisclosedFiles { listing, privacy, .. } = disclosure.review(&mut contents)?;
+        Ok(CollectedPage { html: packed.page(), title: packed.title, listing, privacy })
     };
     if let Some(journal) = Journal::of(&held.proof) {
         ensure!(

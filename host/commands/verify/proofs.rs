@@ -6,7 +6,7 @@ use super::many::{ManyResults, PAGE_NOT_CHECKED, STEP_NEEDS_SESSION};
 use super::show::VerdictPrinter;
 use super::{EXTRACT_NEEDS_PACK, VerifyArgs};
 use crate::{ExitStatus, guest, print_error};
-use compute_batch::files::is_out_of_reach;
+use compute_batch::files::private_outside;
 use compute_batch::{NewFiles, Session};
 use compute_remote::SampleSize;
 use compute_split::SplitProof;
@@ -75,7 +75,8 @@ pub fn verify(
             let read = args.paths.iter().map(AsRef::as_ref);
             let new_files = NewFiles::new(session.made_files(), read, "name another directory");
             let new_files = new_files.replace_only("the confirmed file", |_| false);
-            let new_files = new_files.private_if(is_out_of_reach(&source.path));
+            let private = private_outside([source.path.as_path()], directory);
+            let new_files = new_files.private_if(private.is_some());
             let count = unpacked.save_confirmed(directory, &new_files)?;
             print_error("note", &format!("extracted {count} files to `{}`", directory.display()));
         }

@@ -38,6 +38,8 @@ pub struct PackEntry {
     pub role: PartRole,
     pub bytes: u64,
     pub content: EntryContent,
+    /// Whether it is a module or an asset that only the node's store has.
+    is_stored: bool,
 }
 
 pub enum EntryContent {
@@ -160,7 +162,7 @@ impl<'a> PackContents<'a> {
                 "{other:?} and {file:?} would both be `{name}` in the pack; rename one"
             );
         }
-        self.pack.entries.insert(name, PackEntry { role, bytes, content });
+        self.pack.entries.insert(name, PackEntry { role, bytes, content, is_stored: false });
         Ok(())
     }
 
@@ -215,14 +217,19 @@ impl<'a> PackContents<'a> {
         let is_wanted =
             |file: &JobFile| file.role != JobFileRole::Arguments || claimed.workload.is_none();
         for file in self.pack.new_files(job, is_wanted) {
-            let supply = match self.omission(job, file)? {
+            let mut supply = match self.omission(job, file)? {
                 Some(omitted) => omitted,
                 None => self.include(evidence, claimed, file).unwrap_or_else(|verdict| {
                     JobFileSupply::Missing(verdict.why().unwrap_or_default().to_owned())
                 }),
             };
-            if matches!(supply, JobFileSupply::Included { .. }) {
-                self.part_sources.extend(self.parts.sources_of(&file.digest)?);
+            if let JobFileSupply::Included { content, .. } = &mut supply {
+                let sources = self.parts.sources_of(&file.digest)?;
+                let is_file = matches!(file.role, JobFileRole::Module | JobFileRole::Asset { .. });
+                content.is_stored = is_file
+                    && sources.is_empty()
+                    && !self.parts.needs_no_store(evidence, &file.digest);
+                self.part_sources.extend(sources);
             }
             self.pack.add_job_file(file, supply);
         }
@@ -293,8 +300,8 @@ impl<'a> PackContents<'a> {
             }
         };
         let bytes = found.bytes().len() as u64;
-        let content =
-            PackEntry { role: PartRole::Program, bytes, content: EntryContent::OfJob(found) };
+        let content = EntryContent::OfJob(found);
+        let content = PackEntry { role: PartRole::Program, bytes, content, is_stored: false };
         Ok(JobFileSupply::Included { name, content })
     }
 
@@ -305,6 +312,11 @@ impl<'a> PackContents<'a> {
             _ => None,
         });
         files.chain(&self.part_sources).map(PathBuf::as_path)
+    }
+
+    /// Returns the name of an entry that is from the node's store.
+    pub fn stored_part(&self) -> Option<&str> {
+        self.pack.entries.iter().find(|(_, entry)| entry.is_stored).map(|(name, _)| name.as_str())
     }
 
     /// Leaves out the longer files of the programs, and returns whether there were any.

@@ -9,7 +9,7 @@ use compute_host::proof::SliceProof;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 
-use crate::support::{TestNode, Workplace, fixtures, root};
+use crate::support::{Ran, TestNode, Workplace, fixtures, root};
 
 /// Converts `lake.jpg` to new files with one proof.
 fn converted(here: &Workplace, to: &[&str]) {
@@ -258,6 +258,74 @@ fn each_copy_of_a_private_file_is_private() {
     here.run("proof pack other.proof other --module copy.wat --with-env --out env.zip").output();
     assert_eq!(here.run("proof page env.zip --without-env").code, 0);
     assert_eq!(["env.zip", "env.html"].map(mode), [0o600; 2]);
+}
+
+fn is_private(here: &Workplace, path: &str) -> bool {
+    here.path(path).metadata().unwrap().permissions().mode() & 0o044 == 0
+}
+
+#[test]
+fn a_copy_is_private_once_it_leaves_a_private_directory() {
+    let here = Workplace::new();
+    here.file("home/work/table", "salaries");
+    here.file("open/other", "");
+    symlink("../../open", here.path("home/work/link")).unwrap();
+    fs::set_permissions(here.path("home"), Permissions::from_mode(0o700)).unwrap();
+    let in_work = |line: &str| {
+        let command = here.command_after("umask 022; cd home/work", line.split(' '));
+        let ran = Ran::of(command);
+        assert_eq!(ran.code, 0, "{ran:?}");
+        ran.stderr
+    };
+    in_work("run table --workload transcode --out .");
+    in_work("proof pack table.proof table --out inside.zip");
+    let inside = [".", "..", "new/below"].map(|directory| (directory, false));
+    let outside = ["../../open", "../../new", "link", "up/../../.."].map(|it| (it, true));
+    for (number, (directory, leaves)) in inside.into_iter().chain(outside).enumerate() {
+        let copy = |extension| format!("{directory}/{number}.{extension}");
+        let notes = [
+            in_work(&format!("proof pack table.proof table --out {}", copy("zip"))),
+            in_work(&format!("proof page table.proof {} --input table", copy("html"))),
+        ];
+        in_work(&format!("verify inside.zip --extract {}", copy("files")));
+        assert!(
+            notes.iter().all(|it| it.contains("/home`, which is private") == leaves),
+            "{notes:?}"
+        );
+        for copy in ["zip", "html", "files/input/table"].map(copy) {
+            assert_eq!(is_private(&here, &format!("home/work/{copy}")), leaves, "{copy}");
+        }
+    }
+}
+
+#[test]
+fn a_part_from_the_store_makes_a_copy_private() {
+    let here = Workplace::new();
+    let run = |line: &str| {
+        let ran = Ran::of(here.command_after("umask 022", line.split_whitespace()));
+        assert_eq!(ran.code, 0, "{ran:?}");
+        ran.stderr
+    };
+    for (name, text) in [("copy.wat", fixtures::COPY), ("table", "rows"), ("main.py", "secret")] {
+        fs::set_permissions(here.file(name, text), Permissions::from_mode(0o644)).unwrap();
+    }
+    run("module add copy.wat --name copy");
+    run("run copy table --asset __main__=main.py --arg text --out .");
+    for (number, module) in ["", "--module copy", "--module copy.wat"].into_iter().enumerate() {
+        for has_script in [false, true] {
+            let [pack, page] = ["zip", "html"].map(|it| format!("{number}-{has_script}.{it}"));
+            let script = if has_script { "--asset __main__=main.py" } else { "" };
+            let of_pack =
+                run(&format!("proof pack table.proof table {module} {script} --out {pack}"));
+            let script = script.replace("__main__=", "");
+            let of_page = run(&format!("proof page table.proof {page} {module} {script}"));
+            let is_stored = !has_script || !module.ends_with(".wat");
+            for (copy, notes) in [(pack, of_pack), (page, of_page)] {
+                assert_eq!(is_private(&here, &copy), is_stored, "{copy}: {notes}");
+                assert_eq!(notes.contains("from the node's store"), is_stored, "{notes}");
+            }
+        }
+    }
 }
 
 #[test]

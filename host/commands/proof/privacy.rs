@@ -1,0 +1,37 @@
+//! `Privacy`: decides whether other users of the machine may read a pack or a page.
+
+use std::path::{Path, PathBuf};
+
+use crate::print_error;
+use compute_agents::SensitiveFiles;
+use compute_batch::NewFiles;
+use compute_batch::files::private_outside;
+
+pub struct Privacy {
+    /// `pack` or `page`.
+    pub noun: &'static str,
+    /// A part that is private wherever the copy is.
+    pub private_part: Option<String>,
+    /// The user's files and directories from which it is made.
+    pub sources: Vec<PathBuf>,
+}
+
+impl Privacy {
+    pub fn add_session(&mut self, files: &SensitiveFiles) {
+        if !files.private.is_empty() {
+            self.private_part = Some("private files of a session".into());
+        }
+    }
+
+    /// Closes the file `out` to other users if they cannot read one of its parts, and says why.
+    pub fn protect(self, out: &Path, new_files: NewFiles) -> NewFiles {
+        let of_sources = || {
+            let sources = self.sources.iter().map(PathBuf::as_path);
+            let private = private_outside(sources, out.parent().unwrap_or(out))?;
+            Some(format!("data of `{}`, which is private", private.display()))
+        };
+        let Some(part) = self.private_part.or_else(of_sources) else { return new_files };
+        print_error("note", &format_args!("only you can read the {}: it has {part}", self.noun));
+        new_files.private_if(true)
+    }
+}
