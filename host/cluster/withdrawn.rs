@@ -10,7 +10,7 @@ use compute_interface::terminal::{ExitStatus, print_error};
 use serde_json::json;
 
 use crate::job::OwnerName;
-use crate::runner::EvidenceFile;
+use crate::runner::{EvidenceFile, EvidenceFileKind};
 
 pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<ExitStatus> {
     let mut files = EvidenceFile::all_in(state).context("cannot list withdrawn results")?;
@@ -22,7 +22,14 @@ pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<
     let mut table = ListWriter::new(json, headings);
     let mut status = ExitStatus::Done;
     let mut listed = HashSet::new();
-    for file @ EvidenceFile { owner, token, path, is_proof } in &files {
+    for file @ EvidenceFile { owner, token, path, kind } in &files {
+        if let EvidenceFileKind::Unsold(count) = kind {
+            let of = token.as_ref().map_or("the node's owner".into(), |it| format!("token `{it}`"));
+            let note = format!(
+                "not listed: {count} withdrawn results of {of}, which are evicted and were not sold"
+            );
+            print_error("note", &note);
+        }
         let path = path.to_string_lossy();
         let results = file.results().unwrap_or_else(|error| {
             print_error("error", &format_args!("cannot read `{path}`: {error}"));
@@ -33,7 +40,7 @@ pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<
         for (slice_id, claim) in
             results.into_iter().filter(|it| listed.insert((owner, token, it.1)))
         {
-            let proof = is_proof.then_some(&*path);
+            let proof = (*kind == EvidenceFileKind::MemberProof).then_some(&*path);
             let object = json!({
                 "owner": owner, "token": token, "slice_id": slice_id, "claim": claim, "file": proof,
             });

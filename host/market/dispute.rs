@@ -16,7 +16,7 @@ use super::account::Account;
 use super::bill::Bill;
 use super::entry::{BilledRun, EntryKind, LedgerEntry, MemberWork};
 use super::error::{DisputeError, PaymentError};
-use super::ledger::{Authorship, LedgerRecord};
+use super::ledger::{Authorship, LedgerRecord, UnsoldResults};
 use super::market::Market;
 use super::money::Money;
 use super::order::Order;
@@ -61,13 +61,21 @@ pub struct SoldResult {
 }
 
 impl Market {
-    /// Returns the sold results for which the members of an owner have earned. Reads all records.
-    pub fn sales_of(&self, owner: &str) -> Result<HashSet<SoldResult>, StorageError> {
+    /// Returns the sold results for which the members of an owner have earned, and passes the
+    /// others to `on_unsold`. Reads all records.
+    pub fn sales_of(
+        &self,
+        owner: &str,
+        mut on_unsold: impl FnMut(UnsoldResults),
+    ) -> Result<HashSet<SoldResult>, StorageError> {
         let (mut claims, mut sales) = (HashSet::new(), HashSet::new());
         // An earning precedes the charges for its result.
         self.ledger.for_each(|record| match record {
             LedgerRecord::Authorship(author) if author.owner == owner => {
                 claims.insert(author.claim);
+            }
+            LedgerRecord::Unsold(results) if results.owners.iter().any(|it| it == owner) => {
+                on_unsold(results);
             }
             LedgerRecord::Entry(LedgerEntry { run: Some(run), .. }) => {
                 let BilledRun { token, slice_id, claim, .. } = run;

@@ -26,7 +26,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 pub use self::books::{Books, ManualEntry};
 use self::checkpoint::Checkpoints;
-pub use self::record::{AcceptedOrder, Authorship, Earned, LedgerRecord, RewardCursor};
+pub use self::record::{
+    AcceptedOrder, Authorship, Earned, LedgerRecord, RewardCursor, UnsoldResults,
+};
 use super::account::Account;
 use super::entry::LedgerEntry;
 use super::seal::json;

@@ -36,7 +36,7 @@ pub use self::entry::{CarriedBundles, EntryKind, LedgerEntry, MemberWork};
 pub use self::error::{DisputeError, PaymentError};
 pub use self::identity::{IDEMPOTENCY_KEY, Repeatable};
 pub use self::layer::{COST_MAX, PRICE_LIST, SLICE_COST, order_layer};
-pub use self::ledger::{Authorship, Earned, RewardCursor};
+pub use self::ledger::{Authorship, Earned, RewardCursor, UnsoldResults};
 pub use self::market::{Market, MarketTerms, PriceSource};
 pub use self::money::Money;
 pub use self::month::{Month, MonthlyBill};

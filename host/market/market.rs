@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use super::account::Account;
 use super::entry::{EntryKind, LedgerEntry};
 use super::keys::ActiveKeys;
-use super::ledger::{Authorship, CHECKPOINT_EVERY, Earned, Ledger, LedgerRecord};
+use super::ledger::{Authorship, CHECKPOINT_EVERY, Earned, Ledger, LedgerRecord, UnsoldResults};
 use super::money::Money;
 use super::price_list::PriceList;
 use super::settings::Storefront;
@@ -174,6 +174,11 @@ impl Market {
             self.ledger.lock().append(LedgerRecord::Authorship(author))?;
         }
         if earnings.is_empty() { Ok(()) } else { self.ledger.flush() }
+    }
+
+    /// Records results before their earnings, with which they become durable.
+    pub fn add_unsold(&self, results: UnsoldResults) -> Result<(), StorageError> {
+        self.ledger.lock().append(LedgerRecord::Unsold(results))
     }
 
     /// Returns all that each owner has earned.

@@ -17,7 +17,9 @@ mod observation;
 mod proof_store;
 mod signed_proofs;
 mod evicted;
+mod unsold;
 mod evidence;
+mod ledger_search;
 mod withdrawal;
 mod proof_writer;
 mod cluster;
@@ -51,7 +53,7 @@ pub use self::cluster::{
 use self::cluster::{ClusterStep, DispatchThreads};
 pub use self::earnings::{Earnings, Pay};
 #[doc(hidden)]
-pub use self::evidence::{EvidenceFile, RecordedResult, TenantEvidence};
+pub use self::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 #[doc(hidden)]

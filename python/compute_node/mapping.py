@@ -91,33 +91,41 @@ def run_files(
         return replace(result, path=item.named)
 
     with own.connection.client:
-        results = run_all(own, partial(run_item, reuses=not job.get("no_cache")), items, jobs)
+        ends = run_all(own, partial(run_item, reuses=not job.get("no_cache")), items, jobs)
         # The node may expel a member at any time, also during this call.
-        if withdrawn := find_withdrawn(own.connection, results):
+        done = {index: end for index, end in enumerate(ends) if isinstance(end, Result)}
+        if withdrawn := find_withdrawn(own.connection, done):
             again = [items[index] for index in withdrawn]
             rule = "the node has withdrawn the results of these files, so they run again"
             LOG.warning("%s: %s", rule, first_of([str(item.file) for item in again]))
             new = run_all(own, partial(run_item, reuses=False), again, jobs)
-            for index, result in zip(withdrawn, new):
-                results[index] = result
-    return [replace(result, _connection=peer.connection) for result in results]
+            for index, end in zip(withdrawn, new):
+                ends[index] = end
+    errors = {item.file: end for item, end in zip(items, ends) if isinstance(end, Exception)}
+    if errors:
+        raise MapFailed(errors, len(items))
+    return [replace(end, _connection=peer.connection) for end in ends if isinstance(end, Result)]
 
 
 def run_all(
     own: Peer, run_item: Callable[[Item], Result], items: Sequence[Item], jobs: int
-) -> list[Result]:
-    """Returns the result of each item. An error of all items aborts the connection."""
-    errors: dict[Path, Exception] = {}
+) -> list[Result | Exception]:
+    """Returns the result or the error of each item. An error of all items aborts the connection."""
+
+    def end_of(item: Item) -> Result | Exception:
+        try:
+            return run_item(item)
+        except (ComputeError, OSError) as error:
+            if concerns_one(error):
+                return error
+            raise
+
     progress = Progress(len(items))
     with ThreadPoolExecutor(jobs) as pool:
-        running = {pool.submit(run_item, item): item.file for item in items}
+        running = [pool.submit(end_of, item) for item in items]
         try:
             for ended, run in enumerate(as_completed(running), 1):
-                error = run.exception()
-                if isinstance(error, (ComputeError, OSError)) and concerns_one(error):
-                    errors[running[run]] = error
-                elif error:
-                    raise error
+                run.result()
                 progress.show(ended)
         except BaseException:
             # An error of all files, or Ctrl-C.
@@ -127,8 +135,6 @@ def run_all(
             raise
         finally:
             progress.end()
-    if errors:
-        raise MapFailed(errors, len(items))
     return [run.result() for run in running]
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
+from collections.abc import Mapping
 from functools import partial
 
 from .connection import Connection
@@ -16,11 +16,13 @@ from .sources import Body
 OUTPUTS_MAX = 1_000
 
 
-def find_withdrawn(connection: Connection, results: Sequence[Result]) -> list[int]:
+def find_withdrawn(connection: Connection, results: Mapping[int, Result]) -> list[int]:
     """Returns the indices of the withdrawn results."""
     indices: list[int] = []
-    for start in range(0, len(results), OUTPUTS_MAX):
-        proofs = (read_proof(result.proof) for result in results[start : start + OUTPUTS_MAX])
+    every = list(results)
+    for start in range(0, len(every), OUTPUTS_MAX):
+        batch = every[start : start + OUTPUTS_MAX]
+        proofs = (read_proof(results[index].proof) for index in batch)
         outputs = [{"slice_id": it["slice_id"], "blake3": it["output"]["blake3"]} for it in proofs]
         data = json.dumps({"outputs": outputs}).encode()
         try:
@@ -37,5 +39,5 @@ def find_withdrawn(connection: Connection, results: Sequence[Result]) -> list[in
             raise
         with reading_response():
             withdrawn = list(json.loads(text)["outputs"])
-        indices += [at for at, output in enumerate(outputs, start) if output in withdrawn]
+        indices += [index for index, output in zip(batch, outputs) if output in withdrawn]
     return indices

@@ -2,7 +2,8 @@
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Command;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
@@ -10,7 +11,10 @@ use crate::fake::FakeMember;
 use crate::selling::{restarted, seller_of_copies, succeeds};
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};
 use crate::support::seller::{Seller, add_to_config};
-use crate::support::{TestNode, Workplace, blake3, require, root, wait_until};
+use crate::support::{Ran, TestNode, Workplace, blake3, require, root, wait_until};
+
+/// Time after which a node that has not refused to start counts as serving.
+const START_MAX: Duration = Duration::from_secs(60);
 
 fn is_true(node: &TestNode, slice: &str, options: &str) -> bool {
     let ran = node.post(&format!("/v1/slices?workload=transcode&{options}"), slice.as_bytes());
@@ -151,12 +155,79 @@ async fn a_sale_is_withdrawn_whatever_the_store_has_evicted() {
     lies.abort();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unsold_result_is_withdrawn_whatever_is_evicted() {
+    let Some(server) = NatsServer::start() else { return };
+    let _honest = Member::of("anna", &server);
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        for (proofs_max, unlisted) in [(1, 3), (4, 1), (100, 0)] {
+            let seller = seller_of_copies(&server, 2);
+            let here = seller.node.here.clone();
+            add_to_config(&here, &format!("[store]\nproofs_max = {proofs_max}"));
+            let seller = restarted(Seller { bearer: seller.staff.clone(), ..seller }, &server);
+            wait_for_members(&seller.node, 2);
+            let outputs = ["mallory", "anna"].map(|owner| {
+                let order = format!("/v1/slices?module=copy&id={owner}&owners={owner}");
+                let task =
+                    seller.send(&format!("POST {order}"), &[("prefer", "respond-async")], "x");
+                let status = format!("GET /v1/runs/{}", task.json()["task"].as_str().unwrap());
+                wait_until("its end", || seller.send(&status, &[], "").json()["state"] == "done");
+                status + "/output"
+            });
+            assert!(["a", "b"].iter().all(|input| copy(&seller, input, "owners=mallory") == "?"));
+            assert_eq!(copy(&seller, "c", "owners=anna"), "c");
+            let statuses = || outputs.each_ref().map(|it| seller.send(it, &[], "").status());
+            assert_eq!(statuses(), [200, 200]);
+
+            let expelled = succeeds(&here, "cluster expel mallory");
+            let note = format!("not listed: {unlisted} withdrawn results of token `staff`");
+            assert_eq!(expelled.stderr.contains(&note), unlisted > 0, "{expelled:?}");
+            succeeds(&here, "cluster readmit mallory");
+            assert_eq!(statuses(), [410, 200], "{proofs_max}");
+            for input in ["a", "b"] {
+                assert_eq!(copy(&seller, input, "here=true"), input);
+                assert!(is_withdrawn(&seller, input, "?") && !is_withdrawn(&seller, input, input));
+            }
+
+            // A true result is withdrawn too, until a run confirms it.
+            succeeds(&here, "cluster expel anna");
+            assert_eq!(statuses(), [410, 410]);
+            let order = "POST /v1/slices?module=copy&id=anna&here=true";
+            assert_eq!(seller.send(order, &[], "x").status(), 200);
+            assert_eq!(statuses(), [410, 200], "{proofs_max}");
+        }
+    });
+    lies.abort();
+}
+
+#[test]
+fn a_repeat_confirms_a_result_that_only_memory_had() {
+    let Some(server) = NatsServer::start() else { return };
+    let _honest = Member::of("anna", &server);
+    let seller = seller_of_copies(&server, 1);
+    add_to_config(&seller.node.here, "[store]\nproofs_max = 1");
+    let seller = restarted(seller, &server);
+    wait_for_members(&seller.node, 1);
+    copy(&seller, "a", "owners=anna");
+    for input in ["b", "a", "c"] {
+        copy(&seller, input, "here=true");
+    }
+    succeeds(&seller.node.here, "cluster expel anna");
+    assert!(is_withdrawn(&seller, "a", "a"));
+    assert_eq!(copy(&seller, "a", "here=true"), "a");
+    assert!(!is_withdrawn(&seller, "a", "a"));
+}
+
 const MAP: &str = r#"
 import sys
 sys.path.insert(0, sys.argv[1])
-from compute_node import Node
+from compute_node import MapFailed, Node
 with Node(sys.argv[2], token=sys.argv[3]) as node:
-    print(*(result.output.decode() for result in node.map("copy", "letters", out="copies")))
+    try:
+        print(*(result.output.decode() for result in node.map("copy", "letters", out="copies")))
+    except MapFailed as failure:
+        print("failed:", *failure.errors)
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -176,8 +247,14 @@ async fn a_map_in_python_replaces_its_withdrawn_files() {
         };
         assert_eq!([map("a"), map("b")], ["?\n", "? ?\n"]);
         succeeds(&seller.node.here, "cluster expel mallory");
+        // A file that fails must not keep the others from their replacement.
+        let obstacle = buyer.file("copies/c.output/obstacle", "");
+        assert_eq!(map("c"), "failed: letters/c\n");
+        assert_eq!(fs::read_to_string(buyer.path("copies/a.output")).unwrap(), "a");
+        fs::remove_dir_all(obstacle.parent().unwrap()).unwrap();
         assert_eq!([map("c"), map("c")], ["a b c\n"; 2]);
-        assert_eq!(seller.kinds()[1..], ["charge"; 5]);
+        // The first output of `c` was not saved.
+        assert_eq!(seller.kinds()[1..], [&["charge"; 5][..], &["repeat"]].concat());
     });
     lies.abort();
 }
@@ -188,6 +265,11 @@ fn an_unreadable_expulsion_readmits_nobody() {
     let here = Workplace::new();
     assert_eq!(serve(&here, &server.url()).stop(), 0);
     here.file("node-data/state/expelled/mallory/reason/unreadable", "");
-    let ran = here.run(&format!("serve --listen 127.0.0.1:0 --cluster {}", server.url()));
+    let mut serve = here.command(["serve", "--listen", "127.0.0.1:0", "--cluster", &server.url()]);
+    let mut serving = serve.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let began = Instant::now();
+    wait_until("its exit", || serving.try_wait().unwrap().is_some() || began.elapsed() > START_MAX);
+    serving.kill().unwrap();
+    let ran = Ran::from(serving.wait_with_output().unwrap());
     assert!(ran.code == 2 && ran.stderr.contains("expelled/mallory/reason"), "{ran:?}");
 }

@@ -116,6 +116,7 @@ impl Books {
                 self.index.put(&IndexKey::Author(&author.claim, count), place);
                 self.index.put(&IndexKey::Authors(&author.claim), IndexRow::of_number(count + 1));
             }
+            LedgerRecord::Unsold(_) => {}
             LedgerRecord::Reward { entry, cursor } => {
                 entry.iter().for_each(|entry| self.apply_entry(entry, place));
                 self.reward_cursor = Some(cursor);

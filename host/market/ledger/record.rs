@@ -15,6 +15,7 @@ pub enum LedgerRecord {
     Order(AcceptedOrder),
     Entry(LedgerEntry),
     Authorship(Authorship),
+    Unsold(UnsoldResults),
     /// An entry and the cursor behind its deliveries are one record, so a crash cannot part them.
     Reward {
         entry: Option<LedgerEntry>,
@@ -47,6 +48,17 @@ pub struct Authorship {
     pub owner: String,
     pub gas: u64,
     pub amount: Money,
+}
+
+/// Unchecked results of members that nobody pays for. An expulsion needs them after their eviction.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct UnsoldResults {
+    pub token: Option<String>,
+    /// Each of these has signed each result.
+    pub owners: Vec<String>,
+    /// A short digest of each result.
+    pub keys: Vec<u64>,
 }
 
 /// The position in the courier's archive up to which the ledger has all rewards.

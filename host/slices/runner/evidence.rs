@@ -1,14 +1,15 @@
 //! The members' own proofs of withdrawn results, in `withdrawn/OWNER/TOKEN/RESULT/CLAIM.proof`.
 //! They outlast the stored proof, which the next run of the job replaces. The directory of a token
-//! also has its [`EvictedSale`]s.
+//! also has its [`EvictedSale`]s, and its [`unsold`] results that are evicted.
 
+use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, DirEntry, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use super::ProofStore;
 use super::evicted::{self, EvictedSale};
+use super::{ProofStore, unsold};
 use crate::base::private_file;
 use crate::digest::Digest;
 use crate::job::{OwnerName, SliceId, Tenant};
@@ -67,10 +68,23 @@ impl<'a> RecordedResult<'a> {
         self == RecordedResult::of(proof)
     }
 
-    fn directory_name(self) -> String {
-        let text = format!("{} {} {}", self.outcome.code().0, self.output, self.slice_id);
-        Digest::of(text.as_bytes()).to_string()
+    /// Returns what the ledger has of an unsold result.
+    pub(super) fn key(self) -> u64 {
+        key_of(&self.digest())
     }
+
+    fn digest(self) -> Digest {
+        let text = format!("{} {} {}", self.outcome.code().0, self.output, self.slice_id);
+        Digest::of(text.as_bytes())
+    }
+
+    fn directory_name(self) -> String {
+        self.digest().to_string()
+    }
+}
+
+fn key_of(result: &Digest) -> u64 {
+    u64::from_be_bytes(result.as_bytes().as_chunks().0[0])
 }
 
 /// The withdrawn results of one tenant, as one directory for each owner.
@@ -124,14 +138,15 @@ impl TenantEvidence {
         Ok(None)
     }
 
-    /// Returns a result's directory for each owner whose expulsion withdraws it. The ledger has no
-    /// outputs, so an evicted sale withdraws any result of its slice, which has no directory yet.
+    /// Returns a result's directory for each owner whose expulsion withdraws it; that of an evicted
+    /// one may not exist yet. A sale has no output, so it withdraws any result of its slice.
     fn directories_of(&self, result: RecordedResult<'_>) -> Result<Vec<PathBuf>, StorageError> {
         let (name, mut directories) = (result.directory_name(), Vec::new());
         for of_token in &self.0 {
             let (directory, at) = (of_token.join(&name), StorageError::at(of_token));
             if directory.try_exists().map_err(at)?
                 || EvictedSale::is_in(of_token, result.slice_id.as_str()).map_err(at)?
+                || unsold::is_in(of_token, result.key()).map_err(at)?
             {
                 directories.push(directory);
             }
@@ -170,6 +185,25 @@ pub fn keep_sales(
     EvictedSale::keep_all(&of_token, sales)
 }
 
+/// Keeps those of the keys whose results are not withdrawn yet, and returns their number.
+pub fn keep_unsold(
+    top: &Path,
+    owner: &OwnerName,
+    tenant: &Tenant,
+    mut keys: BTreeSet<u64>,
+) -> io::Result<usize> {
+    let of_token = directory_of(top, &owner.to_string(), tenant);
+    for result in subdirectories(&of_token)?.iter().filter_map(|it| digest_in_name(it)) {
+        keys.remove(&key_of(&result));
+    }
+    let count = keys.len();
+    if count > 0 {
+        private_file::make_directory(&of_token)?;
+        unsold::keep(&of_token, keys)?;
+    }
+    Ok(count)
+}
+
 pub fn keep_evidence(top: &Path, tenant: &Tenant, results: &[MemberResult]) -> io::Result<()> {
     let keep = |owner: &str, proof: &SliceProof| {
         let of_token = directory_of(top, owner, tenant);
@@ -191,13 +225,24 @@ fn directory_of(top: &Path, owner: &str, tenant: &Tenant) -> PathBuf {
     top.join(owner).join(tenant.token().unwrap_or(NO_NAME))
 }
 
+fn digest_in_name(path: &Path) -> Option<Digest> {
+    path.file_stem()?.to_str()?.parse().ok()
+}
+
 /// A file with withdrawn results.
 pub struct EvidenceFile {
     pub owner: Option<String>,
     pub token: Option<String>,
     pub path: PathBuf,
-    /// Whether it is a member's proof; otherwise it has evicted sales.
-    pub is_proof: bool,
+    pub kind: EvidenceFileKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum EvidenceFileKind {
+    MemberProof,
+    EvictedSales,
+    /// So many evicted results that nobody has paid for. Their slice ids are unknown.
+    Unsold(u64),
 }
 
 impl EvidenceFile {
@@ -208,17 +253,20 @@ impl EvidenceFile {
         let mut all = Vec::new();
         for of_owner in subdirectories(&state.join(DIRECTORY))? {
             for of_token in subdirectories(&of_owner)? {
-                let file = |path, is_proof| Self {
-                    owner: name(&of_owner),
-                    token: name(&of_token),
-                    path,
-                    is_proof,
+                let mut add = |kind, path| {
+                    all.push(Self { owner: name(&of_owner), token: name(&of_token), path, kind });
                 };
                 for of_result in subdirectories(&of_token)? {
-                    all.extend(files_in(&of_result, PROOF)?.into_iter().map(|it| file(it, true)));
+                    for path in files_in(&of_result, PROOF)? {
+                        add(EvidenceFileKind::MemberProof, path);
+                    }
                 }
-                let sales = files_in(&of_token, evicted::EXTENSION)?;
-                all.extend(sales.into_iter().map(|it| file(it, false)));
+                for path in files_in(&of_token, evicted::EXTENSION)? {
+                    add(EvidenceFileKind::EvictedSales, path);
+                }
+                for path in files_in(&of_token, unsold::EXTENSION)? {
+                    add(EvidenceFileKind::Unsold(unsold::count_in(&path)?), path);
+                }
             }
         }
         Ok(all)
@@ -226,16 +274,22 @@ impl EvidenceFile {
 
     /// Returns the token and the claim of a member's proof, by its path.
     pub(super) fn into_claim(self) -> Option<(String, Digest)> {
-        self.token.zip(self.path.file_stem()?.to_str()?.parse().ok())
+        self.token.zip(digest_in_name(&self.path))
     }
 
     /// Returns the slice id and the claim of each result.
     pub fn results(&self) -> io::Result<Vec<(String, Digest)>> {
-        if self.is_proof {
-            let proof = read_proof(&self.path)?;
-            return Ok(vec![(proof.slice_id().to_string(), proof.claim_digest())]);
-        }
-        Ok(EvictedSale::all_in(&self.path)?.into_iter().map(|it| (it.slice_id, it.claim)).collect())
+        Ok(match self.kind {
+            EvidenceFileKind::MemberProof => {
+                let proof = read_proof(&self.path)?;
+                vec![(proof.slice_id().to_string(), proof.claim_digest())]
+            }
+            EvidenceFileKind::EvictedSales => {
+                let sales = EvictedSale::all_in(&self.path)?;
+                sales.into_iter().map(|it| (it.slice_id, it.claim)).collect()
+            }
+            EvidenceFileKind::Unsold(_) => Vec::new(),
+        })
     }
 }
 

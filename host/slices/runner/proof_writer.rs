@@ -1,16 +1,18 @@
 //! End of a run: its proof is signed, then made durable, then sent to the caller, in this order.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use compute_market::Bill;
+use compute_market::{Bill, Market, UnsoldResults};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
 use super::billing::Billing;
 use super::earnings;
+use super::evidence::RecordedResult;
 use super::proof_store::NewRecord;
 use super::signed_proofs::without_signature;
 use super::single_flight::Leader;
@@ -284,22 +286,21 @@ fn finish(finished: Vec<FinishedRun>) {
             is_audited: result.is_audited,
         })
         .collect();
+    let results = || {
+        let tenants = replies.iter().map(|(reply, _)| &reply.leader.key().0);
+        tenants.zip(signed.iter().map(Arc::as_ref))
+    };
     // The earnings come first: after a crash between both writes, a slice runs and earns again.
-    let earned = core.billing.get().map_or(Ok(()), |Billing { market, .. }| {
-        let pay = replies.iter().zip(&signed).flat_map(|((reply, _), result)| {
-            let is_sold = || market.account_of(&reply.leader.key().0).is_some();
-            result.pay.iter().map(move |pay| (pay, is_sold().then(|| result.proof.claim_digest())))
-        });
-        earnings::record(market, pay)
-    });
+    let earned = core
+        .billing
+        .get()
+        .map_or(Ok(()), |Billing { market, .. }| record_authors(market, results()));
     let stored = earned.and_then(|()| match &core.store {
         Some(store) if !new.is_empty() => store.insert_records(&new),
         _ => Ok(()),
     });
-    let stored = stored.and_then(|()| {
-        let tenants = replies.iter().map(|(reply, _)| &reply.leader.key().0);
-        tenants.zip(&signed).try_for_each(|(tenant, result)| core.confirm(tenant, result))
-    });
+    let stored =
+        stored.and_then(|()| results().try_for_each(|(tenant, it)| core.confirm(tenant, it)));
     let stored = stored.map_err(Arc::new);
     drop(core);
     for ((reply, is_stored), result) in replies.into_iter().zip(signed) {
@@ -309,6 +310,28 @@ fn finish(finished: Vec<FinishedRun>) {
             _ => Ok(answer),
         });
     }
+}
+
+/// Records in the ledger whose members have computed the new results, and their pay.
+fn record_authors<'a>(
+    market: &Market,
+    results: impl Iterator<Item = (&'a Tenant, &'a RunResult)>,
+) -> Result<(), StorageError> {
+    let mut pay = Vec::new();
+    let mut unsold = BTreeMap::<_, Vec<u64>>::new();
+    for (tenant, result) in results.filter(|(_, result)| !result.pay.is_empty()) {
+        let claim = market.account_of(tenant).map(|_| result.proof.claim_digest());
+        pay.extend(result.pay.iter().map(|it| (it, claim)));
+        if claim.is_none() && !result.is_audited {
+            let owners = Vec::from_iter(result.pay.iter().map(|it| it.owner.to_string()));
+            let key = RecordedResult::of(&result.proof).key();
+            unsold.entry((tenant.token(), owners)).or_default().push(key);
+        }
+    }
+    for ((token, owners), keys) in unsold {
+        market.add_unsold(UnsoldResults { token: token.map(str::to_owned), owners, keys })?;
+    }
+    earnings::record(market, pay.into_iter())
 }
 
 impl Drop for WriterGuard {

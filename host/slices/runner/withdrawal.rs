@@ -1,16 +1,13 @@
 //! Withdrawal of the results of members. A withdrawn result answers no further request, and its
 //! output is not served. Its proof stays readable for a dispute.
 
-use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 
-use compute_market::SoldResult;
-
-use super::evicted::EvictedSale;
+use super::billing::Billing;
 use super::evidence::{
-    DIRECTORY, EvidenceFile, MemberResult, RecordedResult, TenantEvidence, keep_evidence,
-    keep_sales, revoke_confirmations,
+    DIRECTORY, MemberResult, RecordedResult, TenantEvidence, keep_evidence, revoke_confirmations,
 };
+use super::ledger_search::LedgerSearch;
 use super::{RunMark, RunResult, RunnerCore, WorkloadRunner};
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::SliceProof;
@@ -51,8 +48,8 @@ impl StoredResults {
         store.check().map(|()| count)
     }
 
-    /// Does the same afterwards for the results of one of these owners whose proofs are evicted:
-    /// those that it has confirmed, and the sold ones, even if audited. Reads the whole ledger.
+    /// Does the same afterwards for the results of one of these owners whose proofs are evicted,
+    /// and for those that it has confirmed. Reads the whole ledger.
     pub fn withdraw_evicted(
         &self,
         owner: &OwnerName,
@@ -62,36 +59,8 @@ impl StoredResults {
         let Some(store) = &core.store else { return Ok(0) };
         let top = store.directory().join(DIRECTORY);
         revoke_confirmations(&top, owner).map_err(StorageError::at(&top))?;
-        let Some(billing) = core.billing.get() else { return Ok(0) };
-        let files = EvidenceFile::all_in(store.directory()).map_err(StorageError::at(&top))?;
-        let proven: HashSet<_> = files.into_iter().filter_map(EvidenceFile::into_claim).collect();
-        let is_expelled = |name: &String| name.parse().is_ok_and(|it| expelled.contains(&it));
-        let (mut evicted, mut later) = (HashMap::<Tenant, Vec<_>>::new(), Vec::new());
-        for SoldResult { token, slice_id, claim } in billing.market.sales_of(&owner.to_string())? {
-            let (Ok(tenant), Ok(id)) = (token.parse(), slice_id.parse()) else { continue };
-            let stored = store.proof(&tenant, &id)?;
-            if stored.as_ref().is_some_and(|it| it.claim_digest() == claim)
-                || proven.contains(&(token, claim))
-                || !billing.market.authors(&claim).iter().all(is_expelled)
-            {
-                continue;
-            }
-            if store.note(&tenant, &id)?.mark != Some(RunMark::Withdrawn) {
-                later.extend(stored.map(|proof| (tenant.clone(), proof)));
-            }
-            evicted.entry(tenant).or_default().push(EvictedSale { slice_id, claim });
-        }
-        let count = evicted.values().flatten().count();
-        for (tenant, sales) in evicted {
-            keep_sales(&top, owner, &tenant, sales).map_err(StorageError::at(&top))?;
-        }
-        for (tenant, proof) in later {
-            let unaudited =
-                core.member_result(&tenant, proof.slice_id())?.filter(|it| !it.is_audited);
-            let owners = unaudited.iter().flat_map(|it| &it.authors).map(|(owner, _)| owner);
-            core.vouch(&tenant, &proof, &Vec::from_iter(owners))?;
-        }
-        Ok(count)
+        let Some(Billing { market, .. }) = core.billing.get() else { return Ok(0) };
+        LedgerSearch { core: &core, store, market, top, owner, expelled }.withdraw()
     }
 }
 
@@ -163,7 +132,7 @@ impl RunnerCore {
     }
 
     /// Confirms a withdrawn result by a run of these owners; without any, by one of this node.
-    fn vouch(
+    pub fn vouch(
         &self,
         tenant: &Tenant,
         proof: &SliceProof,
