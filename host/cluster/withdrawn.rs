@@ -26,7 +26,7 @@ pub fn list(state: &Path, of: Option<&OwnerName>, json: bool) -> anyhow::Result<
         if let EvidenceFileKind::Unsold(count) = kind {
             let of = token.as_ref().map_or("the node's owner".into(), |it| format!("token `{it}`"));
             let note = format!(
-                "not listed: {count} withdrawn results of {of}, which are evicted and were not sold"
+                "withdrawn results of {of} that are evicted, unsold and so not listed: {count}"
             );
             print_error("note", &note);
         }

@@ -39,6 +39,16 @@ class Item(NamedTuple):
     named: Path | None = None
     """The target under a name by which viewers know an image or an audio file."""
 
+    def unlink_named(self) -> None:
+        if self.target and self.named and is_same_file(self.target, self.named):
+            self.named.unlink()
+
+    def remove_output(self) -> None:
+        """Removes a withdrawn output, whose replacement may fail. A dispute needs the proof."""
+        self.unlink_named()
+        if self.target:
+            self.target.unlink(missing_ok=True)
+
 
 def run_files(
     peer: Peer,
@@ -76,8 +86,7 @@ def run_files(
             return run_slice(own, guest, item.file, None, True, job)
         result = find_result(own, order, item.file, item.target, item.proof) if reuses else None
         if result is None:
-            if item.named and is_same_file(item.target, item.named):
-                item.named.unlink()
+            item.unlink_named()
             item.target.parent.mkdir(parents=True, exist_ok=True)
             result = run_slice(own, guest, item.file, item.target, True, job)
             with replace_file(item.proof) as proof:
@@ -98,6 +107,8 @@ def run_files(
             again = [items[index] for index in withdrawn]
             rule = "the node has withdrawn the results of these files, so they run again"
             LOG.warning("%s: %s", rule, first_of([str(item.file) for item in again]))
+            for item in again:
+                item.remove_output()
             new = run_all(own, partial(run_item, reuses=False), again, jobs)
             for index, end in zip(withdrawn, new):
                 ends[index] = end

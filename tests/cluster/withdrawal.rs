@@ -181,7 +181,7 @@ async fn an_unsold_result_is_withdrawn_whatever_is_evicted() {
             assert_eq!(statuses(), [200, 200]);
 
             let expelled = succeeds(&here, "cluster expel mallory");
-            let note = format!("not listed: {unlisted} withdrawn results of token `staff`");
+            let note = format!("`staff` that are evicted, unsold and so not listed: {unlisted}\n");
             assert_eq!(expelled.stderr.contains(&note), unlisted > 0, "{expelled:?}");
             succeeds(&here, "cluster readmit mallory");
             assert_eq!(statuses(), [410, 200], "{proofs_max}");
@@ -215,6 +215,7 @@ fn a_repeat_confirms_a_result_that_only_memory_had() {
     }
     succeeds(&seller.node.here, "cluster expel anna");
     assert!(is_withdrawn(&seller, "a", "a"));
+    assert_eq!(seller.send("GET /v1/runs/b/output", &[], "").text(), "b");
     assert_eq!(copy(&seller, "a", "here=true"), "a");
     assert!(!is_withdrawn(&seller, "a", "a"));
 }
@@ -222,12 +223,14 @@ fn a_repeat_confirms_a_result_that_only_memory_had() {
 const MAP: &str = r#"
 import sys
 sys.path.insert(0, sys.argv[1])
-from compute_node import MapFailed, Node
+from compute_node import MapFailed, Node, NodeError
 with Node(sys.argv[2], token=sys.argv[3]) as node:
     try:
         print(*(result.output.decode() for result in node.map("copy", "letters", out="copies")))
     except MapFailed as failure:
         print("failed:", *failure.errors)
+    except NodeError as error:
+        print(error.status)
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -255,6 +258,15 @@ async fn a_map_in_python_replaces_its_withdrawn_files() {
         assert_eq!([map("c"), map("c")], ["a b c\n"; 2]);
         // The first output of `c` was not saved.
         assert_eq!(seller.kinds()[1..], [&["charge"; 5][..], &["repeat"]].concat());
+
+        // A false output goes even if its replacement fails.
+        succeeds(&seller.node.here, "cluster readmit mallory");
+        wait_for_members(&seller.node, 1);
+        assert_eq!(map("d"), "a b c ?\n");
+        succeeds(&seller.node.here, "cluster expel mallory");
+        seller.transfer("payout", seller.figure("balance"), "all");
+        assert_eq!(map("d"), "402\n");
+        assert!(buyer.path("copies/d.proof").exists() && !buyer.path("copies/d.output").exists());
     });
     lies.abort();
 }

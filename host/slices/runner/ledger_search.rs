@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use compute_market::{Market, SoldResult, UnsoldResults};
 
 use super::evicted::EvictedSale;
-use super::evidence::{EvidenceFile, RecordedResult, keep_sales, keep_unsold};
+use super::evidence::{EvidenceFile, RecordedResult, TenantEvidence, keep_sales, keep_unsold};
 use super::{ProofStore, RunMark, RunnerCore};
 use crate::job::{OwnerName, Tenant};
 use crate::storage::StorageError;
@@ -38,13 +38,19 @@ impl LedgerSearch<'_> {
         for (tenant, keys) in unsold {
             count += self.withdraw_unsold(&tenant, keys)?;
         }
-        // Only a new run can confirm an evicted result, so the cache must not replace that run.
-        for (key, _) in &self.core.results {
-            if self.store.proof(&key.0, &key.1)?.is_none() {
+        self.invalidate_withdrawn().map(|()| count)
+    }
+
+    /// Only a new run can confirm a withdrawn result, so the cache must not replace that run.
+    fn invalidate_withdrawn(&self) -> Result<(), StorageError> {
+        for (key, result) in &self.core.results {
+            if let Some(evidence) = TenantEvidence::open(Some(self.store), &key.0)?
+                && evidence.has(RecordedResult::of(&result.proof))?
+            {
                 self.core.results.invalidate(&*key);
             }
         }
-        Ok(count)
+        Ok(())
     }
 
     fn are_expelled(&self, owners: &[String]) -> bool {
