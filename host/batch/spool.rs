@@ -97,7 +97,9 @@ fn is_shells_pipe(file: &Path) -> bool {
 
 fn copied(from: &mut impl Read, bytes_max: u64) -> io::Result<NamedTempFile> {
     let directory = Some(std::env::temp_dir()).filter(|directory| directory.is_absolute());
-    let mut copy = NamedTempFile::new_in(directory.as_deref().unwrap_or(Path::new("/tmp")))?;
+    let directory = directory.as_deref().unwrap_or(Path::new("/tmp"));
+    // A pack has the name, which must not be a hidden one.
+    let mut copy = NamedTempFile::with_prefix_in("piped-", directory)?;
     let bytes = io::copy(&mut from.take(bytes_max.saturating_add(1)), &mut copy)?;
     if bytes > bytes_max {
         return Err(io::Error::other(format!(

@@ -24,7 +24,7 @@ use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 use compute_slices::batch::StoredAssets as _;
 use compute_slices::job::{
-    Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, is_reference, limits_of,
+    Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, limits_of,
 };
 use compute_slices::modules::{ProofParts, StoredError};
 use compute_slices::verdict::Verdict;
@@ -324,15 +324,30 @@ impl JobParts {
 
     /// Returns whether a part is in the proof or its pack, or is one that anybody can get.
     pub(crate) fn needs_no_store(&self, evidence: &Evidence, digest: &Digest) -> bool {
-        evidence.texts.contains_key(digest)
+        // The text of a single job is its arguments, wherever they were found.
+        let proof_has_texts = !matches!(evidence.kind, EvidenceKind::Job { .. });
+        proof_has_texts && evidence.texts.contains_key(digest)
             || self.packed.contains_key(digest)
             || program_name(digest).is_some()
-            || is_reference(digest)
             || python_data::VERSIONS.iter().any(|version| version.root() == *digest)
     }
 
     /// Returns the arguments of a job. Those of the user must be the right ones.
     pub(crate) fn args(&self, evidence: &Evidence, of: &ClaimedJob) -> Result<Vec<u8>, Verdict> {
+        let digest = of.proof.job().args;
+        self.args_with(of, || self.find(evidence, &digest).map(|text| text.bytes().to_vec()))
+    }
+
+    /// Returns whether the arguments are the user's, a runtime's or usual ones.
+    pub(crate) fn knows_args(&self, of: &ClaimedJob) -> bool {
+        self.args_with(of, || None).is_ok()
+    }
+
+    fn args_with(
+        &self,
+        of: &ClaimedJob,
+        find: impl FnOnce() -> Option<Vec<u8>>,
+    ) -> Result<Vec<u8>, Verdict> {
         let job = of.proof.job();
         let mut options = self.options(job);
         if of.step == StepKind::Reduce || of.workload.is_some() {
@@ -346,10 +361,7 @@ impl JobParts {
             candidates.push(options.joined());
             candidates.extend(may_be_other.then(|| runtime.step_args()));
         }
-        let known = || {
-            let found = self.find(evidence, &job.args).map(|text| text.bytes().to_vec());
-            found.or_else(|| likely_args(job))
-        };
+        let known = || find().or_else(|| likely_args(job));
         let found = candidates.into_iter().find(|args| Digest::of(args) == job.args);
         found.or_else(|| may_be_other.then(known).flatten()).ok_or_else(|| {
             let has = match given.is_empty() {

@@ -9,11 +9,12 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
+use compute_batch::files::POSIX_ACL;
+
 /// Permissions of the group and of others.
 pub const SHARED_BITS: u32 = 0o077;
 
 /// The extended attributes with ACLs, and Linux's limit on one.
-const POSIX_ACL: &str = "system.posix_acl_access";
 const ACL_NAMES: [&str; 2] = [POSIX_ACL, "system.posix_acl_default"];
 const ACL_BYTES_MAX: usize = 64 << 10;
 

@@ -123,9 +123,7 @@ pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let name = if name.file_name().is_some() { name } else { title.into() };
     let beside = || PathBuf::from(format!("{}.html", stem_of(&name).display()));
     let out = args.page.clone().unwrap_or_else(beside);
-    let new_files =
-        if out == Path::new("-") { new_files } else { privacy.protect(&out, new_files) };
-    put(&out, &html, &listing, &new_files)
+    put(&out, &html, &listing, &privacy.protect(&out, new_files))
 }
 
 /// Refuses a result that a browser cannot verify, or that has a false file.

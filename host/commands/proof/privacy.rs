@@ -24,6 +24,7 @@ impl Privacy {
     }
 
     /// Closes the file `out` to other users if they cannot read one of its parts, and says why.
+    /// Standard output, `-`, has the mode that the shell gives it.
     pub fn protect(self, out: &Path, new_files: NewFiles) -> NewFiles {
         let of_sources = || {
             let sources = self.sources.iter().map(PathBuf::as_path);
@@ -31,7 +32,12 @@ impl Privacy {
             Some(format!("data of `{}`, which is private", private.display()))
         };
         let Some(part) = self.private_part.or_else(of_sources) else { return new_files };
-        print_error("note", &format_args!("only you can read the {}: it has {part}", self.noun));
+        let noun = self.noun;
+        if out == Path::new("-") {
+            print_error("warning", &format_args!("keep the {noun} private: it has {part}"));
+        } else {
+            print_error("note", &format_args!("only you can read the {noun}: it has {part}"));
+        }
         new_files.private_if(true)
     }
 }

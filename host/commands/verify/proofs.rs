@@ -1,5 +1,7 @@
 //! `node verify` on proofs: tells one result from many, and checks the one.
 
+use std::path::PathBuf;
+
 use anyhow::{anyhow, bail, ensure};
 
 use super::many::{ManyResults, PAGE_NOT_CHECKED, STEP_NEEDS_SESSION};
@@ -75,8 +77,9 @@ pub fn verify(
             let read = args.paths.iter().map(AsRef::as_ref);
             let new_files = NewFiles::new(session.made_files(), read, "name another directory");
             let new_files = new_files.replace_only("the confirmed file", |_| false);
-            let private = private_outside([source.path.as_path()], directory);
-            let new_files = new_files.private_if(private.is_some());
+            let directories = unpacked.directories_below(directory);
+            let is_private = |to: &PathBuf| private_outside([source.path.as_path()], to).is_some();
+            let new_files = new_files.private_if(directories.iter().any(is_private));
             let count = unpacked.save_confirmed(directory, &new_files)?;
             print_error("note", &format!("extracted {count} files to `{}`", directory.display()));
         }

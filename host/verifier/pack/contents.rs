@@ -38,7 +38,7 @@ pub struct PackEntry {
     pub role: PartRole,
     pub bytes: u64,
     pub content: EntryContent,
-    /// Whether it is a module or an asset that only the node's store has.
+    /// Whether it is a part of a job that is from the node's store.
     is_stored: bool,
 }
 
@@ -225,10 +225,12 @@ impl<'a> PackContents<'a> {
             };
             if let JobFileSupply::Included { content, .. } = &mut supply {
                 let sources = self.parts.sources_of(&file.digest)?;
-                let is_file = matches!(file.role, JobFileRole::Module | JobFileRole::Asset { .. });
-                content.is_stored = is_file
-                    && sources.is_empty()
-                    && !self.parts.needs_no_store(evidence, &file.digest);
+                let is_known = match file.role {
+                    JobFileRole::Arguments => self.parts.knows_args(claimed),
+                    JobFileRole::Environment => true,
+                    _ => !sources.is_empty(),
+                };
+                content.is_stored = !is_known && !self.parts.needs_no_store(evidence, &file.digest);
                 self.part_sources.extend(sources);
             }
             self.pack.add_job_file(file, supply);

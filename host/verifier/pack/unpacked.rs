@@ -109,6 +109,12 @@ impl UnpackedFiles {
         self.uncovered.iter().map(part).collect()
     }
 
+    /// Returns the directories into which [`Self::save_confirmed`] writes. Each may be a link.
+    pub fn directories_below(&self, directory: &Path) -> BTreeSet<PathBuf> {
+        let inner = self.covered.iter().filter_map(|it| it.strip_prefix(&self.top).ok()?.parent());
+        inner.map(|inner| directory.join(inner)).collect()
+    }
+
     /// Copies the covered files to `directory`, and returns their number. Writes none if a file is
     /// in the way. All proofs must have agreed.
     pub fn save_confirmed(&self, directory: &Path, new_files: &NewFiles) -> anyhow::Result<usize> {

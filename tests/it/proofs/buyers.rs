@@ -296,6 +296,9 @@ fn a_copy_is_private_once_it_leaves_a_private_directory() {
             assert_eq!(is_private(&here, &format!("home/work/{copy}")), leaves, "{copy}");
         }
     }
+    symlink("../../open", here.path("home/work/input")).unwrap();
+    in_work("verify inside.zip --extract .");
+    assert!(is_private(&here, "open/table"));
 }
 
 #[test]
@@ -311,19 +314,24 @@ fn a_part_from_the_store_makes_a_copy_private() {
     }
     run("module add copy.wat --name copy");
     run("run copy table --asset __main__=main.py --arg text --out .");
-    for (number, module) in ["", "--module copy", "--module copy.wat"].into_iter().enumerate() {
-        for has_script in [false, true] {
-            let [pack, page] = ["zip", "html"].map(|it| format!("{number}-{has_script}.{it}"));
-            let script = if has_script { "--asset __main__=main.py" } else { "" };
-            let of_pack =
-                run(&format!("proof pack table.proof table {module} {script} --out {pack}"));
-            let script = script.replace("__main__=", "");
-            let of_page = run(&format!("proof page table.proof {page} {module} {script}"));
-            let is_stored = !has_script || !module.ends_with(".wat");
-            for (copy, notes) in [(pack, of_pack), (page, of_page)] {
-                assert_eq!(is_private(&here, &copy), is_stored, "{copy}: {notes}");
-                assert_eq!(notes.contains("from the node's store"), is_stored, "{notes}");
-            }
+    let all = "--module copy.wat --asset __main__=main.py --arg text";
+    let changes = [
+        ("", ""),
+        ("--module copy.wat", ""),
+        ("copy.wat", "copy"),
+        ("--asset __main__=main.py", ""),
+        ("--arg text", ""),
+    ];
+    for (number, (given, instead)) in changes.into_iter().enumerate() {
+        let [pack, page] = ["zip", "html"].map(|it| format!("{number}.{it}"));
+        let parts = all.replace(given, instead);
+        let of_pack = run(&format!("proof pack table.proof table {parts} --out {pack}"));
+        let parts = parts.replace("__main__=", "");
+        let of_page = run(&format!("proof page table.proof {page} {parts}"));
+        let of_output = run(&format!("proof page table.proof - {parts}"));
+        assert_eq!([pack, page].map(|it| is_private(&here, &it)), [number > 0; 2], "{parts}");
+        for notes in [of_pack, of_page, of_output] {
+            assert_eq!(notes.contains("from the node's store"), number > 0, "{notes}");
         }
     }
 }
