@@ -20,19 +20,14 @@ pub const AUDIO_EXTENSIONS: &[&str] = &[
 /// The extended attribute with the ACL of a file.
 pub const POSIX_ACL: &str = "system.posix_acl_access";
 
-/// Returns whether its own mode closes a file or a directory to other users.
-pub fn is_private(path: &Path) -> bool {
-    path.metadata().is_ok_and(|it| it.mode() & if it.is_dir() { 0o001 } else { 0o004 } == 0)
-}
-
 /// Returns whether the mode of a file or a directory, or its ACL, may exclude some user.
-fn is_restricted(path: &Path) -> bool {
+pub fn is_private(path: &Path) -> bool {
     let for_all = if path.is_dir() { 0o011 } else { 0o044 };
     path.metadata().is_ok_and(|it| it.mode() & for_all != for_all)
         || rustix::fs::getxattr(path, POSIX_ACL, &mut [0_u8; 0]).is_ok()
 }
 
-/// Returns a restricted file among `sources`, or such a directory above one, which would not
+/// Returns a private file among `sources`, or a private directory above one, which would not
 /// protect a copy in `directory`.
 pub fn private_outside<'a>(
     sources: impl IntoIterator<Item = &'a Path>,
@@ -42,7 +37,7 @@ pub fn private_outside<'a>(
     sources.into_iter().find_map(|source| {
         let real = source.canonicalize().ok()?;
         let mut outside = real.ancestors().take_while(|above| !directory.starts_with(above));
-        outside.find(|it| is_restricted(it)).map(Path::to_owned)
+        outside.find(|it| is_private(it)).map(Path::to_owned)
     })
 }
 
@@ -120,7 +115,7 @@ mod tests {
         let entry = |(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat();
         let acl = [vec![2, 0, 0, 0], entries.map(entry).concat()].concat();
         rustix::fs::setxattr(&file, POSIX_ACL, &acl, rustix::fs::XattrFlags::empty()).unwrap();
-        assert!(is_found() && !is_private(&file));
+        assert!(is_found());
     }
 
     #[test]

@@ -101,12 +101,12 @@ async def marks_and_pages(node: Node) -> None:
     assert str(6**9) in shown and "cannot be rerun" in shown
     assert not any(it in shown for it in ("grade-7", str(7**9), "base64", "<script"))
     assert "cannot be rerun" in node.run("verify", "marked.html").stderr
-    for mode in 0o644, 0o600:
+    for mode in 0o644, 0o600, 0o604:
         (node.work / "marked/staff/pay.csv").chmod(mode)
         for command in ["pack", "marked", "--out"], ["page", "marked"], ["page", "marked", "--shown-only"]:
             sent = node.work / f"sent{command[-1]}"
             assert node.run("proof", *command, sent.name).returncode == 0
-            assert sent.stat().st_mode & 0o004 == mode & 0o004, command
+            assert bool(sent.stat().st_mode & 0o004) == (mode == 0o644), command
 
 
 async def check(node: Node) -> None:
