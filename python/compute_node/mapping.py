@@ -21,13 +21,18 @@ from .peer import Guest, Peer
 from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
 from .run import Result, fetch_proof, replace_file, run_slice
 from .sources import FileName, digest_of, refuse_url
-from .withdrawn import find_withdrawn
+from .withdrawn import find_suspects
 
 # Errors of a file or its run. Any other one, such as a wrong token, concerns all files.
 STATUSES_OF_ONE = (408, 409, 413, 422, 504)
 BAR_CHARS = 30
 # Extension of outputs, unless the caller chooses another.
 OUTPUT = ".output"
+UNKNOWN = (
+    "the saved results of these files may be false, because the node has withdrawn results of "
+    "other tokens, and does not have these for yours: %s; repeat the call with the token that got "
+    "them, or remove them"
+)
 
 
 class Item(NamedTuple):
@@ -80,6 +85,7 @@ def run_files(
     if out is not None:
         order = order.having({"job.assets": [digest_of(it)["blake3"] for it in asset_list(job)]})
     own = peer.another()
+    reused: set[Item] = set()
 
     def run_item(item: Item, reuses: bool) -> Result:
         if item.target is None or item.proof is None:
@@ -91,6 +97,8 @@ def run_files(
             result = run_slice(own, guest, item.file, item.target, True, job)
             with replace_file(item.proof) as proof:
                 proof.write(result.proof)
+        else:
+            reused.add(item)
         if item.named is None:
             return result
         if not item.named.exists():
@@ -103,7 +111,10 @@ def run_files(
         ends = run_all(own, partial(run_item, reuses=not job.get("no_cache")), items, jobs)
         # The node may expel a member at any time, also during this call.
         done = {index: end for index, end in enumerate(ends) if isinstance(end, Result)}
-        if withdrawn := find_withdrawn(own.connection, done):
+        withdrawn, unknown = find_suspects(own.connection, done)
+        if unknown := [index for index in unknown if items[index] in reused]:
+            LOG.warning(UNKNOWN, first_of([str(items[index].file) for index in unknown]))
+        if withdrawn:
             again = [items[index] for index in withdrawn]
             rule = "the node has withdrawn the results of these files, so they run again"
             LOG.warning("%s: %s", rule, first_of([str(item.file) for item in again]))

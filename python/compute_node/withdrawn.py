@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from functools import partial
+from typing import NamedTuple
 
 from .connection import Connection
 from .errors import NodeError, reading_response
@@ -16,9 +17,16 @@ from .sources import Body
 OUTPUTS_MAX = 1_000
 
 
-def find_withdrawn(connection: Connection, results: Mapping[int, Result]) -> list[int]:
-    """Returns the indices of the withdrawn results."""
-    indices: list[int] = []
+class Suspects(NamedTuple):
+    """The indices of results that may be false."""
+
+    withdrawn: list[int]
+    unknown: list[int]
+    """The node may have withdrawn these from another token, and tells only that one."""
+
+
+def find_suspects(connection: Connection, results: Mapping[int, Result]) -> Suspects:
+    found = Suspects([], [])
     every = list(results)
     for start in range(0, len(every), OUTPUTS_MAX):
         batch = every[start : start + OUTPUTS_MAX]
@@ -35,9 +43,11 @@ def find_withdrawn(connection: Connection, results: Mapping[int, Result]) -> lis
         except NodeError as error:
             # A node before 0.6.0 withdraws nothing.
             if error.code == "not_found":
-                return []
+                return found
             raise
         with reading_response():
-            withdrawn = list(json.loads(text)["outputs"])
-        indices += [index for index, output in zip(batch, outputs) if output in withdrawn]
-    return indices
+            answer = json.loads(text)
+            lists = [list(answer["outputs"]), list(answer["unknown"])]
+        for indices, listed in zip(found, lists):
+            indices.extend(index for index, output in zip(batch, outputs) if output in listed)
+    return found

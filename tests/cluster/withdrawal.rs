@@ -13,7 +13,7 @@ use crate::server::{Member, NatsServer, serve, status, wait_for_members};
 use crate::support::seller::{Seller, add_to_config};
 use crate::support::{Ran, TestNode, Workplace, blake3, require, root, wait_until};
 
-/// Time after which a node that has not refused to start counts as serving.
+/// Time limit for a node to refuse its start.
 const START_MAX: Duration = Duration::from_secs(60);
 
 fn is_true(node: &TestNode, slice: &str, options: &str) -> bool {
@@ -88,7 +88,8 @@ fn copy(seller: &Seller, input: &str, policy: &str) -> String {
 fn is_withdrawn(seller: &Seller, slice_id: &str, output: &str) -> bool {
     let output = json!({ "slice_id": slice_id, "blake3": blake3(output) });
     let (saved, headers) = (json!({ "outputs": [output] }), [("content-type", "application/json")]);
-    seller.send("POST /v1/withdrawn", &headers, &saved.to_string()).json() == saved
+    let found = seller.send("POST /v1/withdrawn", &headers, &saved.to_string()).json();
+    found["outputs"] == saved["outputs"]
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -224,7 +225,7 @@ const MAP: &str = r#"
 import sys
 sys.path.insert(0, sys.argv[1])
 from compute_node import MapFailed, Node, NodeError
-with Node(sys.argv[2], token=sys.argv[3]) as node:
+with Node(sys.argv[2], token=sys.argv[3], key=sys.argv[4]) as node:
     try:
         print(*(result.output.decode() for result in node.map("copy", "letters", out="copies")))
     except MapFailed as failure:
@@ -233,21 +234,47 @@ with Node(sys.argv[2], token=sys.argv[3]) as node:
         print(error.status)
 "#;
 
+/// Adds a letter, and copies all of them with Python's `map`.
+fn map_letters(seller: &Seller, bearer: &str, buyer: &Workplace, letter: &str) -> Ran {
+    buyer.file(format!("letters/{letter}"), letter);
+    let keys = seller.node.here.run("key show --json").json();
+    let key = keys[0]["public_key"].as_str().unwrap();
+    let mut python = Command::new("python3");
+    python.args(["-B", "-c", MAP]).arg(root().join("python")).arg(seller.node.url());
+    python.args([bearer.trim_start_matches("Bearer "), key]).current_dir(buyer.path("."));
+    let ran = Ran::from(python.output().unwrap());
+    assert_eq!(ran.code, 0, "{ran:?}");
+    ran
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_map_warns_of_files_that_another_token_has_saved() {
+    let Some(server) = NatsServer::start().filter(|_| require("python-client")) else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        let (seller, buyer) = (seller_of_copies(&server, 1), Workplace::new());
+        let map = |bearer: &str, letter: &str| map_letters(&seller, bearer, &buyer, letter);
+        assert_eq!(map(&seller.bearer, "a").stdout, "?\n");
+        assert_eq!(map(&seller.staff, "a").stderr, "");
+        succeeds(&seller.node.here, "cluster expel mallory");
+        for _ in 0..2 {
+            let warned = map(&seller.staff, "b");
+            assert!(warned.stderr.contains("does not have these for yours: `letters/a`;"));
+        }
+        // Nothing is withdrawn from the token that got `b`.
+        let replaced = map(&seller.bearer, "b");
+        assert!(replaced.stdout == "a b\n" && !replaced.stderr.contains("yours"), "{replaced:?}");
+    });
+    lies.abort();
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_map_in_python_replaces_its_withdrawn_files() {
     let Some(server) = NatsServer::start().filter(|_| require("python-client")) else { return };
     let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
     tokio::task::block_in_place(|| {
         let (seller, buyer) = (seller_of_copies(&server, 1), Workplace::new());
-        let map = |letter: &str| {
-            buyer.file(format!("letters/{letter}"), letter);
-            let mut python = Command::new("python3");
-            python.args(["-B", "-c", MAP]).arg(root().join("python")).arg(seller.node.url());
-            python.arg(seller.bearer.trim_start_matches("Bearer ")).current_dir(buyer.path("."));
-            let ran = python.output().unwrap();
-            assert!(ran.status.success(), "{ran:?}");
-            String::from_utf8(ran.stdout).unwrap()
-        };
+        let map = |letter: &str| map_letters(&seller, &seller.bearer, &buyer, letter).stdout;
         assert_eq!([map("a"), map("b")], ["?\n", "? ?\n"]);
         succeeds(&seller.node.here, "cluster expel mallory");
         // A file that fails must not keep the others from their replacement.

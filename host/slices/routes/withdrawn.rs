@@ -21,11 +21,22 @@ use crate::service::SliceService;
 const BODY_BYTES_MAX: u64 = 512 << 10;
 
 /// Outputs of runs that have ended as `done`.
-#[derive(Deserialize, Serialize, ToSchema)]
+#[derive(Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = SavedOutputs)]
 pub struct SavedOutputsBody {
     outputs: Vec<SavedOutputBody>,
+}
+
+/// The saved outputs that may be false.
+#[derive(Default, Serialize, ToSchema)]
+#[schema(as = WithdrawnOutputs)]
+pub struct WithdrawnOutputsBody {
+    /// Those that are withdrawn.
+    outputs: Vec<SavedOutputBody>,
+    /// Those that the caller's token may not have got, if other tokens have withdrawn results. Ask
+    /// with the token that got them.
+    unknown: Vec<SavedOutputBody>,
 }
 
 /// An output, as its proof names it.
@@ -47,7 +58,7 @@ struct SavedOutputBody {
     post, path = "/v1/withdrawn", operation_id = "selectWithdrawn", tag = "slices",
     request_body = SavedOutputsBody,
     responses(
-        (status = 200, body = SavedOutputsBody, description = "Those that are withdrawn."),
+        (status = 200, body = WithdrawnOutputsBody, description = "Those that may be false."),
         (status = 413, description = "The body is longer than 512 KiB."),
         (status = 415, description = "The `Content-Type` is not `application/json`, or the body \
             has a `Content-Encoding`."),
@@ -58,7 +69,7 @@ pub async fn select(
     State(service): State<SliceService>,
     caller: Caller,
     request: Request,
-) -> Result<Json<SavedOutputsBody>, HttpProblem> {
+) -> Result<Json<WithdrawnOutputsBody>, HttpProblem> {
     caller.require(Permission::Run)?;
     check_content_type(request.headers(), &[JSON])?;
     let (pools, owner) = (&service.pools, &caller.tenant);
@@ -74,17 +85,24 @@ fn among(
     saved: SavedOutputsBody,
     service: &SliceService,
     tenant: &Tenant,
-) -> Result<SavedOutputsBody, HttpProblem> {
-    let evidence = TenantEvidence::open(service.runner.store(), tenant)?;
-    let mut outputs = Vec::new();
+) -> Result<WithdrawnOutputsBody, HttpProblem> {
+    let mut found = WithdrawnOutputsBody::default();
+    let Some(store) = service.runner.store() else { return Ok(found) };
+    let evidence = TenantEvidence::open(Some(store), tenant)?;
+    // A lookup in the results of other tokens would reveal their jobs.
+    let others_have_some = TenantEvidence::exists_for_others(store, tenant)?;
     for saved in saved.outputs {
         let slice_id: &SliceId = &saved.slice_id.parse().map_err(malformed)?;
         let result = RecordedResult { slice_id, outcome: Outcome::Done, output: saved.blake3 };
         if evidence.as_ref().map_or(Ok(false), |evidence| evidence.has(result))? {
-            outputs.push(saved);
+            found.outputs.push(saved);
+        } else if others_have_some
+            && !store.proof(tenant, slice_id)?.is_some_and(|proof| result.is_of(&proof))
+        {
+            found.unknown.push(saved);
         }
     }
-    Ok(SavedOutputsBody { outputs })
+    Ok(found)
 }
 
 fn malformed(error: impl std::error::Error) -> HttpProblem {

@@ -100,6 +100,18 @@ impl TenantEvidence {
         Ok((!directories.is_empty()).then_some(Self(directories)))
     }
 
+    /// Returns whether any other tenant has withdrawn results.
+    pub fn exists_for_others(store: &ProofStore, tenant: &Tenant) -> Result<bool, StorageError> {
+        let (top, own) = (store.directory().join(DIRECTORY), tenant.token().unwrap_or(NO_NAME));
+        for of_owner in subdirectories(&top).map_err(StorageError::at(&top))? {
+            let of_tokens = subdirectories(&of_owner).map_err(StorageError::at(&of_owner))?;
+            if of_tokens.iter().any(|of_token| !of_token.ends_with(own)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Returns whether a result is withdrawn, and no later run has confirmed it.
     pub fn has(&self, result: RecordedResult<'_>) -> Result<bool, StorageError> {
         for directory in self.directories_of(result)? {
