@@ -7,6 +7,7 @@ tests/agents/supply.py NODE WHEELS UV   pip, the program UV, and python-data fro
 
 import base64
 import shutil
+import ssl
 import sys
 import threading
 import urllib.error
@@ -16,22 +17,26 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
-from harness import Node, node_under_test
+from harness import ROOT, Node, node_under_test
 
 BASIC = "Basic " + base64.b64encode(b"user:se%41cret").decode()
 # The error after a download from an index that has no true wheels.
 REACHED = "unexpected SHA-256"
+TLS = ROOT / "tests/vectors/tls"
 
 
 class Index(ThreadingHTTPServer):
     """A package index, whose first path segment selects a behaviour. It is also a proxy that refuses."""
 
-    def __init__(self, wheels: Path) -> None:
+    def __init__(self, wheels: Path, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
         self.wheels = wheels
         self.seen: list[tuple[str, str | None]] = []
         self.is_true = False
         self.host = f"127.0.0.1:{self.server_port}"
+        self.moved_to = f"http://localhost:{self.server_port}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def url(self, kind: str, user: str = "user:se%2541cret@") -> str:
@@ -45,9 +50,7 @@ class Index(ThreadingHTTPServer):
             return 404, {}, b""
         if kind == "down" or kind == "busy" and self.seen.count((path, password)) == 1:
             return 503, {"Retry-After": "0"}, b""
-        if target := {"moved": f"http://localhost:{self.server_port}/hop", "hop": "/storage", "loop": "/loop"}.get(
-            kind
-        ):
+        if target := {"moved": f"{self.moved_to}/hop", "hop": "/storage", "loop": "/loop"}.get(kind):
             return (404 if path.endswith(".whl") else 302), {"Location": f"{target}/{rest}"}, b""
         if path.endswith(".whl"):
             return 200, {}, (self.wheels / Path(path).name).read_bytes() if self.is_true else b"false"
@@ -116,6 +119,20 @@ def own_client(node: Node, index: Index) -> None:
         (node.work / "netrc").write_text(f"machine a login b password c\n{text}")
         get(node, index, REACHED, UV_DEFAULT_INDEX=f"name={index.url('moved', user='')}", NETRC="netrc")
         assert [password for _, password in index.seen] == [BASIC, None, None, None], index.seen
+
+
+def redirect_to_https(node: Node, wheels: Path) -> None:
+    """Another origin gets the password of its own entry in `.netrc`, and never the default one."""
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(TLS / "certificate.pem", TLS / "key.pem")
+    index, storage = Index(wheels), Index(wheels, tls)
+    index.moved_to = f"https://localhost:{storage.server_port}"
+    variables = {"NETRC": "netrc", "NO_PROXY": "localhost", "SSL_CERT_FILE": str(TLS / "certificate.pem")}
+    for entry, password in [("default", None), ("machine localhost", BASIC)]:
+        storage.seen.clear()
+        (node.work / "netrc").write_text(f"{entry} login user password se%41cret")
+        get(node, index, REACHED, UV_DEFAULT_INDEX=index.url("moved"), **variables)
+        assert [sent for _, sent in storage.seen] == [password] * 3, storage.seen
 
 
 def settings(node: Node, index: Index) -> None:
@@ -231,6 +248,7 @@ if __name__ == "__main__":
             pack_and_remote(node, "python-data", "runtime", "--python")
         else:
             own_client(node, index)
+            redirect_to_https(node, wheels)
             settings(node, index)
             archive_of_wheels(node, wheels)
             pack_and_remote(node, "quickjs", "module", "--javascript")
