@@ -7,7 +7,6 @@
 //! make `matmul-f64` a tenth slower.
 //!
 //! Arguments select kernels by parts of their names. With `--test` everything runs once, untimed.
-//! `--json` prints the milliseconds of each kernel and setting instead, for `headline.py`.
 
 #[path = "common/large.rs"]
 mod large;
@@ -40,9 +39,6 @@ fn main() {
         .filter(|(name, _)| names.is_empty() || names.iter().any(|part| name.contains(part)))
         .collect();
     let rounds = if is_timed { ROUNDS } else { 1 };
-    if arguments.iter().any(|a| a == "--json") {
-        return kernels.iter().for_each(|(name, wasm)| print_json(name, wasm, rounds));
-    }
     tax(&kernels, rounds, is_timed);
     if names.is_empty() {
         rewriting(&kernels, is_timed);
@@ -61,14 +57,6 @@ fn kernels() -> Vec<(String, Vec<u8>)> {
         .collect();
     kernels.sort();
     kernels
-}
-
-fn print_json(name: &str, wasm: &[u8], rounds: usize) {
-    let mut line = serde_json::json!({ "kernel": name });
-    for (setting, time) in SETTINGS.iter().zip(medians(name, wasm, rounds).0) {
-        line[setting.name] = (time.as_secs_f64() * 1e3).into();
-    }
-    println!("{line}");
 }
 
 /// Measures each kernel under each setting, as the ratio to plain.

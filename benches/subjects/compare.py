@@ -1,6 +1,5 @@
 """`compare` of two guests with its default samples, beside one `run --no-cache` of each. Their code
-is compiled already. Memory is the peak resident size of the command's largest process. The
-build is without `jemalloc`.
+is compiled already. Memory is the peak resident size of the command's largest process.
 """
 
 import random

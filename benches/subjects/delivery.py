@@ -1,6 +1,6 @@
 """`courier send --incremental` and `flush` of a folder that grows for 14 days: photos, small tables,
 a log and a database, 17 MB at scale 1. The link cuts each connection after 1 MB times the scale.
-CPU time is that of both sides, without `jemalloc`. The slow link has 128 kbit/s, and one run.
+CPU time is that of both sides. The slow link has 128 kbit/s, and one run.
 """
 
 import random

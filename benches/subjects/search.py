@@ -2,7 +2,7 @@
 tuned on the first five; the last three were chosen afterwards. Each side gets the same seeds,
 inputs of up to 5,000 bytes, and 60 s of CPU time, which for this program include its
 compilation. Each has one trial, and 60 s means that it found nothing. On both sides, any difference
-counts, not only the known one. The build is without `jemalloc`.
+counts, not only the known one.
 """
 
 import json
