@@ -95,7 +95,12 @@ def ends_of(path: str) -> list[str]:
 
 def first_of(paths: Collection[str]) -> str:
     more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
-    return ", ".join(f"`{path}`" for path in sorted(paths)[:NAMED_MAX]) + more
+    return ", ".join(f"`{printable(path)}`" for path in sorted(paths)[:NAMED_MAX]) + more
+
+
+def printable(name: str) -> str:
+    """Escapes what would start a new line of a log, or control a terminal."""
+    return "".join(char if char.isprintable() else repr(char)[1:-1] for char in name)
 
 
 def below_common_directory(paths: Sequence[str]) -> list[str]:

@@ -31,7 +31,7 @@ OUTPUT = ".output"
 UNKNOWN = (
     "the saved results of these files may be false, because the node has withdrawn results of "
     "other tokens, and does not have these for yours: %s; repeat the call with the token that got "
-    "them, or remove them"
+    "them, or remove their results from `%s`"
 )
 
 
@@ -113,7 +113,7 @@ def run_files(
         done = {index: end for index, end in enumerate(ends) if isinstance(end, Result)}
         withdrawn, unknown = find_suspects(own.connection, done)
         if unknown := [index for index in unknown if items[index] in reused]:
-            LOG.warning(UNKNOWN, first_of([str(items[index].file) for index in unknown]))
+            LOG.warning(UNKNOWN, first_of([str(items[index].file) for index in unknown]), out)
         if withdrawn:
             again = [items[index] for index in withdrawn]
             rule = "the node has withdrawn the results of these files, so they run again"

@@ -109,6 +109,11 @@ class MapFiles(unittest.TestCase):
         self.assertEqual(stored()["out/2/a.output"], b"2")
         self.assertIn("`out/a.proof`", str(self.warnings.mock_calls))
 
+    def test_a_name_in_a_warning_stays_on_its_line(self) -> None:
+        Path("in/.é\n\x1b[31m").touch()
+        self.node.map("echo", "in")
+        self.assertIn(r"`.é\n\x1b[31m`", self.warnings.call_args.args[0])
+
     def test_a_pattern_enters_only_hidden_directories_that_it_names(self) -> None:
         totals = [self.map(files).total for files in ("in/*/a", "in/.*/a")]
         self.assertEqual([*totals, self.map("in/*/a", hidden=True).total], [2, 1, 3])
