@@ -264,6 +264,12 @@ async fn a_map_warns_of_files_that_another_token_has_saved() {
         // Nothing is withdrawn from the token that got `b`.
         let replaced = map(&seller.bearer, "b");
         assert!(replaced.stdout == "a b\n" && !replaced.stderr.contains("yours"), "{replaced:?}");
+
+        // A new result is the caller's own, even if the node evicts it at once.
+        add_to_config(&seller.node.here, "[store]\nproofs_max = 1");
+        let (seller, buyer) = (restarted(seller, &server), Workplace::new());
+        buyer.file("letters/c", "c");
+        assert_eq!(map_letters(&seller, &seller.staff, &buyer, "d").stderr, "");
     });
     lies.abort();
 }
