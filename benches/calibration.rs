@@ -13,6 +13,7 @@ mod lab;
 
 use std::collections::HashMap;
 
+use compute_benches::Options;
 use compute_host::sandbox::meter;
 
 use self::chains::{Chain, chain, moving, round_trip};
@@ -38,10 +39,7 @@ impl Row {
 }
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    // `cargo bench` passes this argument; `cargo test` does not.
-    let is_timed =
-        arguments.iter().any(|a| a == "--bench") && !arguments.iter().any(|a| a == "--test");
+    let is_timed = !Options::parse().is_test;
     let lab = Bare::new(is_timed);
     let operators = Operators::measured(&lab);
     let bulk = bulk(&lab, &operators.costs);

@@ -24,6 +24,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use compute_benches::Options;
 use compute_host::cluster::{ClusterAccess, Coordinator, CoordinatorParts, MemberWages, Referee};
 use compute_host::job::{Placement, Policy, RunOptions, RunRequest, Slice, Workload};
 use compute_host::key::{Signer, random_key};
@@ -52,27 +53,26 @@ const SPIN: &str = r#"(module (memory (export "memory") 1)
         (i32.const 0)))"#;
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
-    let only = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
-    let is_wanted = |name: &str| only.as_deref().is_none_or(|only| name.contains(only));
+    let options = Options::parse();
+    let is_test = options.is_test;
     let Some(server) = NatsServer::start() else { return };
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
-    if is_wanted("throughput") {
+    if options.selects("throughput") {
         runtime.block_on(throughput(&server, is_test));
     }
-    if is_wanted("scale") {
+    if options.selects("scale") {
         runtime.block_on(scale(&server, is_test));
     }
-    if is_wanted("servers") {
+    if options.selects("servers") {
         runtime.block_on(three_servers(is_test));
     }
-    if is_wanted("flood") {
+    if options.selects("flood") {
         runtime.block_on(flood(&server, is_test));
     }
-    if is_wanted("line") {
+    if options.selects("line") {
         runtime.block_on(slow_line(&server, is_test));
     }
-    if is_wanted("idle") {
+    if options.selects("idle") {
         runtime.block_on(idle(&server, is_test));
     }
 }

@@ -10,6 +10,7 @@ mod bombs;
 
 use std::path::Path;
 
+use compute_benches::Options;
 use compute_host::sandbox::{
     CodeTier, CompileEngine, Compiler, GateLimits, GateReport, LIMITS, LimitName, PrepareError,
     SandboxError,
@@ -27,8 +28,8 @@ const SIZES: [usize; 2] = [32 << 10, 1 << 20];
 struct Compilers([Compiler; 2]);
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
-    let only = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
+    let options = Options::parse();
+    let is_test = options.is_test;
     let settings = CompileEngine::new(CodeTier::Optimised).unwrap().settings_digest();
     let compilers = Compilers([
         Compiler::baseline_child(plain_node()).unwrap(),
@@ -36,11 +37,7 @@ fn main() {
     ]);
     println!("| module | bytes | baseline: s | optimising: s |\n|---|---|---|---|");
     let (shapes, sizes) = if is_test { (1, &SIZES[..1]) } else { (BOMBS.len(), &SIZES[..]) };
-    for bomb in BOMBS
-        .iter()
-        .take(shapes)
-        .filter(|bomb| only.as_deref().is_none_or(|it| bomb.name.contains(it)))
-    {
+    for bomb in BOMBS.iter().take(shapes).filter(|bomb| options.selects(bomb.name)) {
         for size in sizes {
             compilers.print(bomb.name, &bomb.of_size(*size));
         }

@@ -15,6 +15,7 @@ mod forwarding;
 #[path = "courier/pending.rs"]
 mod pending;
 
+use compute_benches::Options;
 use compute_host::courier::wire::Sender;
 use compute_host::courier::{Peer, Settings};
 use compute_host::key::{KeyName, NodeKey};
@@ -25,7 +26,7 @@ fn main() {
         Err(_) if std::env::var_os(floor::LOG).is_some() => return floor::receive(),
         Err(_) => {}
     }
-    let is_test = std::env::args().any(|argument| argument == "--test");
+    let is_test = Options::parse().is_test;
     let bundles = if is_test { 200 } else { 20_000 };
     forwarding::measure(bundles);
     floor::measure(bundles);

@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use compute_benches::Options;
 use compute_host::digest::Digest;
 use compute_host::limits::Limits;
 use compute_host::sandbox::{
@@ -67,7 +68,7 @@ impl Input for Long {
 }
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
+    let is_test = Options::parse().is_test;
     with_guest_stack(|| {
         lateness(if is_test { 1 } else { 20 });
         quanta(if is_test { 5 << 20 } else { 300 << 20 });

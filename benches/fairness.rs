@@ -28,6 +28,7 @@ use std::time::{Duration, Instant};
 use self::attacks::{ATTACKS, Attack, Attacker};
 use self::client::Client;
 use self::support::{TestNode, Workplace};
+use compute_benches::Options;
 use compute_test_support as support;
 
 /// Size of the well-behaved token's slices.
@@ -40,8 +41,7 @@ const RAMP: Duration = Duration::from_secs(2);
 const AIM: f64 = 3.0;
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
-    let only = std::env::args().skip(1).find(|argument| !argument.starts_with('-'));
+    let options = Options::parse();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     if let Ok(seconds) = std::env::var("FAIRNESS_SOAK_SECONDS") {
         let seconds = seconds.parse().expect("FAIRNESS_SOAK_SECONDS is a number");
@@ -52,10 +52,8 @@ fn main() {
         of the other |"
     );
     println!("|---|---|---|---|---|---|");
-    for (name, attack) in
-        ATTACKS.iter().filter(|(name, _)| only.as_deref().is_none_or(|only| name.contains(only)))
-    {
-        runtime.block_on(measure_attack(name, *attack, is_test));
+    for (name, attack) in ATTACKS.iter().filter(|(name, _)| options.selects(name)) {
+        runtime.block_on(measure_attack(name, *attack, options.is_test));
     }
 }
 

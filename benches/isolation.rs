@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
+use compute_benches::Options;
 use compute_host::digest::HashThreads;
 use compute_host::job::{RunRequest, Slice, transcode_streaming};
 use compute_host::key::{NodeKey, Signer};
@@ -138,26 +139,22 @@ fn median(mut times: Vec<Duration>) -> f64 {
 }
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let is_test = arguments.iter().any(|argument| argument == "--test");
+    let options = Options::parse();
+    let is_test = options.is_test;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
-    // Names of modes as arguments select them, for a profile.
-    let named: Vec<&String> =
-        arguments.iter().filter(|argument| !argument.starts_with("--")).collect();
     let rounds = if is_test { 1 } else { 21 };
-    if named.is_empty() || named.iter().any(|name| *name == "snapshot") {
+    if options.selects("snapshot") {
         from_a_snapshot(rounds);
     }
-    if !named.is_empty() && named.iter().all(|name| *name == "snapshot") {
-        return;
-    }
-    let is_wanted = |name: &str| named.is_empty() || named.iter().any(|wanted| *wanted == name);
     let modes = [("none", Isolation::None), ("tenant", Isolation::Tenant), ("run", Isolation::Run)];
     let runners: Vec<(&str, WorkloadRunner)> = modes
         .into_iter()
-        .filter(|(name, _)| is_wanted(name))
+        .filter(|(name, _)| options.selects(name))
         .map(|(name, isolation)| (name, runner(isolation)))
         .collect();
+    if runners.is_empty() {
+        return;
+    }
     let names = runners.iter().map(|(name, _)| format!("{name:>12}")).collect::<String>();
     println!("{:24}{names}", "us a slice");
     let compare = |name: &str, measure: &dyn Fn(&WorkloadRunner) -> Duration| {

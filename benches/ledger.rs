@@ -10,6 +10,7 @@ use std::time::Instant;
 
 use compute_base::digest::Digest;
 use compute_base::storage::RecordLog;
+use compute_benches::Options;
 use compute_market::Market;
 
 const CUSTOMERS: u64 = 100;
@@ -22,7 +23,7 @@ fn main() -> anyhow::Result<()> {
     {
         return open(Path::new(path));
     }
-    let entries = if arguments.iter().any(|it| it == "--test") { 100_000 } else { 10_000_000 };
+    let entries = if Options::parse().is_test { 100_000 } else { 10_000_000 };
     let directory = tempfile::tempdir()?;
     let path = directory.path().join("ledger");
     write_ledger(&path, entries)?;

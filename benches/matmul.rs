@@ -12,6 +12,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
+use compute_benches::Options;
 use compute_host::digest::HashThreads;
 use compute_host::job::Slice;
 use compute_host::limits::Limits;
@@ -38,7 +39,7 @@ const BLOCK: usize = 8;
 const UNROLLED: usize = 4;
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
+    let is_test = Options::parse().is_test;
     let (work, rounds) = if is_test { (100_000, 1) } else { (WORK, ROUNDS) };
     with_guest_stack(|| {
         floats(work, rounds);

@@ -10,6 +10,7 @@ use std::process::{Command, Stdio};
 use std::time::Instant;
 
 use self::support::{TestNode, Workplace, precompiled_node, root};
+use compute_benches::Options;
 use compute_test_support as support;
 
 /// Images of the folder.
@@ -45,7 +46,7 @@ const JOBS: [Job; 3] = [
 ];
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
+    let is_test = Options::parse().is_test;
     let runs = if is_test { 1 } else { 9 };
     let node = TestNode::start();
     let original = std::fs::read(root().join("examples/images/lake.jpg")).unwrap();

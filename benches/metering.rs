@@ -5,8 +5,6 @@
 //! `fft` and `matmul-f64` store each sum, and each store must check for a NaN. A comparison of
 //! floats does that. A selection by a vector mask, or a comparison of the bits as an integer, would
 //! make `matmul-f64` a tenth slower.
-//!
-//! Arguments select kernels by parts of their names. With `--test` everything runs once, untimed.
 
 #[path = "common/large.rs"]
 mod large;
@@ -16,6 +14,7 @@ mod guest;
 use std::path::Path;
 use std::time::Duration;
 
+use compute_benches::Options;
 use compute_host::sandbox::meter;
 
 use self::guest::{Guest, SETTINGS, Setting, cpu_time};
@@ -28,19 +27,13 @@ const ROUNDS: usize = 9;
 const REWRITING_AIM_MB_S: f64 = 20.0;
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    // `cargo bench` passes this argument; `cargo test` does not.
-    let is_timed =
-        arguments.iter().any(|a| a == "--bench") && !arguments.iter().any(|a| a == "--test");
-    let names: Vec<&str> =
-        arguments.iter().filter(|a| !a.starts_with("--")).map(String::as_str).collect();
-    let kernels: Vec<(String, Vec<u8>)> = kernels()
-        .into_iter()
-        .filter(|(name, _)| names.is_empty() || names.iter().any(|part| name.contains(part)))
-        .collect();
-    let rounds = if is_timed { ROUNDS } else { 1 };
-    tax(&kernels, rounds, is_timed);
-    if names.is_empty() {
+    let options = Options::parse();
+    let is_timed = !options.is_test;
+    let kernels = kernels();
+    let selected: Vec<_> =
+        kernels.iter().filter(|(name, _)| options.selects(name)).cloned().collect();
+    tax(&selected, if is_timed { ROUNDS } else { 1 }, is_timed);
+    if options.selects("rewriting") {
         rewriting(&kernels, is_timed);
     }
 }

@@ -4,6 +4,7 @@
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
+use compute_benches::Options;
 use compute_host::prices::{
     Lane, LoadResult, Offer, Price, PriceBoard, ProviderName, Settings, SharedBoard,
 };
@@ -14,7 +15,7 @@ const WINDOWS: [u64; 3] = [100, 10_000, 100_000];
 const PROVIDERS: usize = 40;
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
+    let is_test = Options::parse().is_test;
     println!("| window | record, and three bands: median | p99 | most | save | load | file |");
     println!("|---|---|---|---|---|---|---|");
     for window in WINDOWS {

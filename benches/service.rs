@@ -2,8 +2,8 @@
 //! of the cores. Measured are slices a second, uploads, idle connections, and the time until the
 //! node is ready. All times are by the client's clock.
 //!
-//! Names of measurements as arguments select them. With `SERVICE_HOLD_SECONDS`, a stored module is
-//! under load for that long, and only the memory of the node and of its workers is measured.
+//! With `SERVICE_HOLD_SECONDS`, a stored module is under load for that long, and only the memory of
+//! the node and of its workers is measured.
 
 #[allow(dead_code, reason = "another bench uses the rest")]
 #[path = "service/client.rs"]
@@ -17,34 +17,33 @@ use self::client::Client;
 use self::support::TestNode;
 use self::support::fixtures::{COPY, returning_wasm};
 use self::support::node::resident_bytes_of;
+use compute_benches::Options;
 use compute_test_support as support;
 
 const SMALL: usize = 64;
 const LARGE: usize = 1 << 20;
 
 fn main() {
-    let is_test = std::env::args().any(|argument| argument == "--test");
-    let names: Vec<String> =
-        std::env::args().skip(1).filter(|argument| !argument.starts_with("--")).collect();
-    let is_wanted = |name: &str| names.is_empty() || names.iter().any(|wanted| wanted == name);
+    let options = Options::parse();
+    let is_test = options.is_test;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     runtime.block_on(async {
         if let Ok(seconds) = std::env::var("SERVICE_HOLD_SECONDS") {
             return hold(seconds.parse().expect("SERVICE_HOLD_SECONDS is a number")).await;
         }
-        if is_wanted("slices") {
+        if options.selects("slices") {
             slices(is_test).await;
         }
-        if is_wanted("workers") {
+        if options.selects("workers") {
             workers(is_test).await;
         }
-        if is_wanted("idle") {
+        if options.selects("idle") {
             idle(if is_test { 100 } else { 10_000 }).await;
         }
-        if is_wanted("uploads") {
+        if options.selects("uploads") {
             uploads(if is_test { 20 } else { 10_000 }).await;
         }
-        if is_wanted("start") {
+        if options.selects("start") {
             start(if is_test { 10 } else { 1_000 }).await;
         }
     });

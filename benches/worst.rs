@@ -26,6 +26,7 @@ mod wasi;
 
 use std::cmp::Reverse;
 
+use compute_benches::Options;
 use compute_test_support::wasi as functions;
 
 use self::kernels::{Kernel, kernels};
@@ -61,27 +62,23 @@ impl Random {
 }
 
 fn main() {
-    let arguments: Vec<String> = std::env::args().skip(1).collect();
-    // `cargo bench` says so; `cargo test` does not.
-    let is_timed =
-        arguments.iter().any(|a| a == "--bench") && !arguments.iter().any(|a| a == "--test");
-    let is_selected =
-        |name: &str| arguments.iter().all(|argument| argument.starts_with('-') || argument == name);
+    let options = Options::parse();
+    let is_timed = !options.is_test;
     let kernels = kernels();
     assert!(kernels.len() >= 110, "only {} kernels", kernels.len());
-    if is_selected("gas") {
+    if options.selects("gas") {
         gas(&kernels, is_timed);
     }
-    if is_selected("lowered") {
+    if options.selects("lowered") {
         lowered::measure(is_timed);
     }
-    if is_selected("wasi") {
+    if options.selects("wasi") {
         wasi::measure(is_timed);
     }
-    if is_selected("decoder") {
+    if options.selects("decoder") {
         decoder::measure(is_timed);
     }
-    if is_selected("verify") {
+    if options.selects("verify") {
         verify::climb(&kernels, is_timed, |program| shown(program, &kernels));
     }
 }
