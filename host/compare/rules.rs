@@ -40,7 +40,7 @@ pub struct ComparisonRules {
     pub aspects: Vec<Aspect>,
     /// The exit codes that are answers, besides 0.
     pub answer_codes: Vec<i32>,
-    /// The greatest [`distance`] of equal texts.
+    /// The greatest difference of equal numbers: relative above 1, and absolute below.
     pub tolerance: Option<f64>,
     /// Whether nothing is compared for an input that the first side rejects.
     pub ignores_rejected: bool,
