@@ -257,7 +257,7 @@ impl<F: Forwarder> FlushRun<F> {
         at: usize,
         on_event: &mut impl FnMut(FlushEvent),
     ) -> Result<bool, CourierError> {
-        let kind = match self.queues[at].next_attempt(self.courier.now_ms()) {
+        let kind = match self.queues[at].next_attempt(self.courier.now_ms(), self.deadline_ms()) {
             Some(kind) if self.has_free_slot(kind, at) => kind,
             _ => return Ok(false),
         };
@@ -370,13 +370,16 @@ impl<F: Forwarder> FlushRun<F> {
         self.queues.iter().filter_map(|queue| queue.wake_ms(now_ms, running)).min()
     }
 
-    fn is_too_late(&self, wake_ms: u64) -> bool {
+    /// Returns the end of the time for retries; `None` if this flush waits for no retry.
+    fn deadline_ms(&self) -> Option<u64> {
         match self.mode {
-            FlushMode::All { retry_for } => {
-                wake_ms > self.began_ms.saturating_add(millis(retry_for))
-            }
-            FlushMode::Due | FlushMode::Once => true,
+            FlushMode::All { retry_for } => Some(self.began_ms.saturating_add(millis(retry_for))),
+            FlushMode::Due | FlushMode::Once => None,
         }
+    }
+
+    fn is_too_late(&self, wake_ms: u64) -> bool {
+        self.deadline_ms().is_none_or(|deadline_ms| wake_ms > deadline_ms)
     }
 
     /// Counts an attempt that has ended, and reports it.

@@ -81,12 +81,18 @@ impl DestinationQueue {
         Some(kind)
     }
 
-    /// Returns the kind of an attempt that may start now, if any.
-    pub(super) fn next_attempt(&self, now_ms: u64) -> Option<AttemptKind> {
+    /// Returns the kind of an attempt that may start now, if any. There is none if the breaker's
+    /// wait ends after the deadline, even if a slow disk or another destination prolongs the flush.
+    pub(super) fn next_attempt(
+        &self,
+        now_ms: u64,
+        deadline_ms: Option<u64>,
+    ) -> Option<AttemptKind> {
         if self.check_at_ms > now_ms {
             return None;
         }
-        self.breaker.lock().admit(now_ms, self.in_flight.len())
+        let at_ms = deadline_ms.map_or(now_ms, |deadline_ms| deadline_ms.min(now_ms));
+        self.breaker.lock().admit(at_ms, self.in_flight.len())
     }
 
     /// Returns the time of the next attempt. While attempts are `running`, that is a time in the

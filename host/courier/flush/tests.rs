@@ -166,6 +166,23 @@ async fn an_interrupted_bundle_is_continued_before_others() {
     assert!(attempted[1..3].iter().all(|id| *id == attempted[0]), "{attempted:?}");
 }
 
+/// A flush may take longer to record a failure than the wait after it lasts.
+#[tokio::test]
+async fn a_slow_flush_does_not_retry_after_its_deadline() {
+    static NOW_MS: AtomicU64 = AtomicU64::new(TIME_MS);
+    static STEP_MS: AtomicU64 = AtomicU64::new(0);
+    let clock = || NOW_MS.fetch_add(STEP_MS.load(Ordering::SeqCst), Ordering::SeqCst);
+    for step_ms in [1, 100, 2_000, 60_000] {
+        for bundles in [1, 3] {
+            STEP_MS.store(step_ms, Ordering::SeqCst);
+            let node = TestCourier::new(clock);
+            (0..bundles).for_each(|number| node.send(&[number]));
+            let summary = node.flush(ALL, false).await;
+            assert_eq!((summary.attempts, summary.pending), (1, bundles.into()), "{step_ms} ms");
+        }
+    }
+}
+
 /// A clock that jumps ahead for one flush makes no final dead letter, and extends no expiry time.
 #[tokio::test]
 async fn receipts_that_expired_by_a_fast_clock_are_retried() {
