@@ -161,7 +161,7 @@ fn the_group_of_the_service_reads_its_inbox() {
         assert_eq!(laptop.run(&format!("courier send {folder} {option}")).code, 0);
         assert_eq!(laptop.run("courier flush").code, 0);
         let read = |group| {
-            let mut cat = Command::new("cat");
+            let mut cat = Command::new("/bin/cat");
             cat.arg(here.path(format!("inbox/a/{folder}/day/notes"))).uid(service + 1).gid(group);
             Ran::of(cat).stdout
         };
