@@ -84,10 +84,18 @@ def significant(name: str, data: bytes) -> range:
     return range(len(data) // 4, max(len(data) - 1, 1))
 
 
+def position_to_change(name: str, data: bytes, random: Random) -> int:
+    """Skips the bits at which DEFLATE has two encodings of one content, such as the distance of a repeated match."""
+    position = random.choice(significant(name, data))
+    while data.startswith(forgery.CONTAINERS) and forgery.have_same_content(data, flip(data, position)):
+        position += 1
+    return position
+
+
 def mutated_parts(kind: str, true: Files, other: Files, seed: int) -> Iterator[Case]:
     for name, data in true.items():
         if_altered, if_missing = flaws_of(name)
-        position = Random(f"{seed} {kind} {name}").choice(significant(name, data))
+        position = position_to_change(name, data, Random(f"{seed} {kind} {name}"))
         for mutation, mutate in MUTATIONS.items():
             mutant = mutate(data, other.get(name, data), position)
             is_other_proof = if_altered == Flaw.DAMAGED_PROOF and mutation == "swapped"

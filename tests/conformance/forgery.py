@@ -7,6 +7,7 @@ import gzip
 import io
 import json
 import re
+import zlib
 from base64 import b64decode, b64encode
 
 from compute_node import proof as codec
@@ -32,6 +33,14 @@ def proofs_in(file: bytes) -> list[bytes]:
     if file.startswith(b"HTTP/"):
         return [b64decode(text) for text in re.findall(rb"(?i)slice-proof: (\S+)", file)]
     return [file] if file.startswith(codec.MAGIC) else []
+
+
+def have_same_content(file: bytes, other: bytes) -> bool:
+    """Returns whether two containers differ at most in their compression."""
+    try:
+        return gzip.decompress(file[8:]) == gzip.decompress(other[8:])
+    except (gzip.BadGzipFile, EOFError, zlib.error):
+        return False
 
 
 def with_length(data: bytes) -> bytes:
