@@ -73,6 +73,27 @@ async fn each_way_to_an_expulsion_withdraws_unchecked_results() {
     lies.abort();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn memory_gives_no_false_result_after_a_failed_withdrawal() {
+    let Some(server) = NatsServer::start() else { return };
+    let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
+    tokio::task::block_in_place(|| {
+        let here = Workplace::new();
+        here.config("[cluster]\naudit_one_in = 0\n[store]\nproofs_max = 1\n");
+        let node = serve(&here, &server.url());
+        wait_for_members(&node, 1);
+        assert!(!is_true(&node, "evicted", "owners=mallory"));
+        assert!(is_true(&node, "stored", "here=true"));
+
+        // The evidence needs a directory of this name.
+        here.file("node-data/state/withdrawn/mallory", "");
+        let expel = here.run("cluster expel mallory");
+        assert!(expel.code != 0 && expel.stderr.contains("withdrawn"), "{expel:?}");
+        assert!(is_true(&node, "evicted", "here=true"));
+    });
+    lies.abort();
+}
+
 #[track_caller]
 fn after(is_as_expected: bool, node: TestNode) -> TestNode {
     assert!(is_as_expected);

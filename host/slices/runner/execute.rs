@@ -66,7 +66,7 @@ impl RunnerCore {
     ) -> Result<Option<RunAnswer>, RunError> {
         let (tenant, id) = key;
         let mut in_memory = self.in_memory(key);
-        // An expulsion finds a member's result by its note, which goes when the store evicts it.
+        // An evicted result has no note of its owner, and the search of the ledger can lag or fail.
         if let Some(store) = &self.store
             && in_memory.as_ref().is_some_and(|result| result.member_proof.is_some())
             && store.note(tenant, id)?.author.is_none()
