@@ -148,22 +148,23 @@ impl Exchange<'_> {
         sizes: &mut PartSizes,
         has_moved: &mut bool,
     ) -> Result<ForwardOutcome, ForwardError> {
+        let bundle_bytes = self.delivery.bundle.bytes;
         let mut rest = None;
         loop {
             let checked = match rest.take() {
                 Some(checked) => checked,
                 None => self.read_from(file, offset).await?,
             };
-            let end = offset.saturating_add(sizes.next).min(self.delivery.bundle.bytes);
+            let end = offset.saturating_add(sizes.next).min(bundle_bytes);
             let progress = Arc::new(BodyProgress::default());
             let request = self
                 .request(Method::PATCH)
-                .header("upload-length", self.delivery.bundle.bytes)
+                .header("upload-length", bundle_bytes)
                 .header("upload-offset", offset)
                 .header("content-length", end - offset)
                 .body(progress.body(checked, end));
             match self.reply(request, &progress, end - offset).await {
-                Ok(PeerReply::Arrived(arrived)) if arrived == end => {
+                Ok(PeerReply::Arrived(arrived)) if arrived == end && end < bundle_bytes => {
                     *has_moved = true;
                     sizes.grow();
                     (offset, rest) = (end, progress.rest());

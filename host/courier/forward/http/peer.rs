@@ -75,7 +75,10 @@ impl PeerName<'_> {
         match reply {
             PeerReply::Acknowledgement(reply) => Ok(ForwardOutcome::Acknowledged(reply)),
             PeerReply::Arrived(bytes) => {
-                let text = format!("has {bytes} bytes of the bundle, and got another number");
+                let text = format!(
+                    "reports {bytes} bytes of the bundle, but a node reports those that were sent, \
+                    and acknowledges the last ones"
+                );
                 Err(ForwardError::InvalidResponse { message: self.message(&text) })
             }
         }

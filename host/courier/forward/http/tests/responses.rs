@@ -139,3 +139,30 @@ fn a_success_without_an_acknowledgement_is_an_error() {
         Ok(ForwardOutcome::Acknowledged(longest.clone().into_bytes().into()))
     );
 }
+
+/// The peer confirms each part, also the last, and begins at any offset.
+#[test]
+fn an_offset_is_no_reply_to_the_last_part() {
+    let bundle = vec![7; 1 << 20];
+    for (first_offset, parts) in [(0, 3), (bundle.len() - 1, 1), (bundle.len(), 1)] {
+        let (received, requests) = mpsc::channel();
+        let mut offset = first_offset;
+        let address = server(move |mut stream| {
+            // A `HEAD` has no length.
+            if let Some(part) = request(&stream) {
+                offset += part.body.len();
+                received.send(()).unwrap();
+            }
+            let headers = format!("connection: close\r\nupload-offset: {offset}");
+            write!(stream, "HTTP/1.1 204 No Content\r\n{headers}\r\n\r\n").unwrap();
+        });
+        let outbound = outbound(address, delivery(&bundle), file(&bundle));
+        let attempt = std::thread::spawn(|| forward(outbound));
+        (0..parts).for_each(|_| requests.recv().unwrap());
+        while !attempt.is_finished() {
+            assert!(requests.recv_timeout(Duration::from_millis(10)).is_err(), "one more part");
+        }
+        let error = attempt.join().unwrap().unwrap_err();
+        assert!(matches!(error, ForwardError::InvalidResponse { .. }), "{error}");
+    }
+}
