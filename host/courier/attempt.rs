@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::Read as _;
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -150,13 +151,15 @@ impl AttemptFailure {
 
 impl Courier {
     /// Makes one attempt for `receipt`. Returns the result and the duration. `abandoned` ends the
-    /// attempt as long as there is no reply. A reply is always recorded and counted.
+    /// attempt as long as there is no reply. A reply is always recorded and counted. `retry_ms` is
+    /// the period in which the flush retries.
     pub(super) async fn attempt<F: Forwarder>(
         self: Arc<Self>,
         forwarder: Arc<F>,
         receipt: Receipt,
         to: Peer,
         breaker: Arc<Mutex<CircuitBreaker>>,
+        retry_ms: Range<u64>,
         abandoned: impl Future<Output = ()>,
     ) -> Result<EndedAttempt, CourierError> {
         let is_redirected = receipt.version.is_some_and(|it| it.key != Some(to.public_key));
@@ -204,7 +207,8 @@ impl Courier {
         let outcome = match acknowledged {
             Ok(reply) => self.record_success(receipt, reply, &to, &breaker).await?,
             Err(failure) => {
-                self.record_failure(&receipt, &to, failure, &breaker, failures_before).await?
+                self.record_failure(&receipt, &to, failure, &breaker, failures_before, retry_ms)
+                    .await?
             }
         };
         Ok(EndedAttempt { outcome, took })
@@ -331,6 +335,7 @@ impl Courier {
         failure: AttemptFailure,
         breaker: &Mutex<CircuitBreaker>,
         failures_before: u32,
+        retry_ms: Range<u64>,
     ) -> Result<AttemptOutcome, CourierError> {
         let AttemptFailure { error, is_permanent, is_invalid_acknowledgement, retry_after, scope } =
             failure;
@@ -343,12 +348,14 @@ impl Courier {
             (_, Some(pause)) => Some(backoff::after_retry_after(pause, attempts, self.random())),
             (_, None) => None,
         };
-        let wait = imposed.unwrap_or_else(|| backoff::delay(attempts, self.random()));
+        let wait_max = backoff::wait_max(&retry_ms, now_ms, retry_after.unwrap_or_default());
+        let wait = imposed.unwrap_or_else(|| backoff::delay(attempts, self.random())).min(wait_max);
         let due_ms = (!is_permanent).then_some(now_ms.saturating_add(millis(wait)));
         let (record, is_first) = {
             let mut breaker = breaker.lock();
             let is_first = breaker.failures() == 0;
-            let failure = BreakerFailure { scope, failures_before, at_ms: now_ms, wait: imposed };
+            let failure =
+                BreakerFailure { scope, failures_before, at_ms: now_ms, wait: imposed, wait_max };
             breaker.record_failure(failure, self.random());
             (breaker.record().clone(), is_first && breaker.failures() > 0)
         };
@@ -374,9 +381,11 @@ impl Courier {
             is_interruption,
             due_ms,
         };
+        // The next attempt also waits for the destination.
+        let next_ms = due_ms.map(|due_ms| due_ms.max(record.not_before_ms));
         let (courier, id) = (self.clone(), receipt.id);
         blocking(move || courier.store.record_failure(&id, &failed, &record)).await??;
-        Ok(match due_ms {
+        Ok(match next_ms {
             Some(due_ms) if is_interruption => AttemptOutcome::Interrupted { error, due_ms },
             Some(due_ms) => AttemptOutcome::Failed { error, due_ms },
             None => AttemptOutcome::DeadLettered { error },

@@ -6,6 +6,7 @@
 //! retries are spread evenly below it. So they stay spread when the node returns, for any number of
 //! waiting nodes.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use super::wire::Receipt;
@@ -49,6 +50,18 @@ pub fn after_retry_after(pause: Duration, failures: u32, random: u64) -> Duratio
 /// Returns the wait without a network: uniform from [`OFFLINE_MIN`] to [`OFFLINE_MAX`].
 pub fn offline(random: u64) -> Duration {
     OFFLINE_MIN + spread(OFFLINE_MAX - OFFLINE_MIN, random)
+}
+
+/// Returns the longest wait at `now_ms` for a flush that retries during `period_ms`. Whatever has
+/// failed before that flush, its waits begin short, and its last retry is at the end of the period.
+/// A requested `pause` is never shortened.
+pub fn wait_max(period_ms: &Range<u64>, now_ms: u64, pause: Duration) -> Duration {
+    let left = Duration::from_millis(period_ms.end.saturating_sub(now_ms));
+    if !period_ms.contains(&now_ms) || pause > left {
+        return Duration::MAX;
+    }
+    let elapsed = Duration::from_millis(now_ms - period_ms.start);
+    elapsed.max(BASE).clamp(pause, left)
 }
 
 fn bound(failures: u32) -> Duration {
@@ -156,6 +169,21 @@ mod tests {
                 day + CAP,
                 "a pause is at most a day"
             );
+        }
+    }
+
+    #[test]
+    fn a_flush_shortens_a_wait_down_to_the_requested_pause() {
+        let period_ms = 100_000..130_000;
+        for now_ms in (90_000..140_000).step_by(500) {
+            for pause_ms in [0, 1, 5_000, 30_000, 3_600_000] {
+                let pause = Duration::from_millis(pause_ms);
+                let wait = wait_max(&period_ms, now_ms, pause);
+                let ends_in_time =
+                    wait <= Duration::from_millis(130_000_u64.saturating_sub(now_ms));
+                let can_retry = period_ms.contains(&now_ms) && now_ms + pause_ms <= 130_000;
+                assert!(wait >= pause && ends_in_time == can_retry, "{now_ms}, {pause_ms}");
+            }
         }
     }
 

@@ -56,6 +56,8 @@ pub struct BreakerFailure {
     pub at_ms: u64,
     /// Wait before the next attempt; `None` for the backoff after this number of failures.
     pub wait: Option<Duration>,
+    /// Limit of either wait.
+    pub wait_max: Duration,
 }
 
 impl CircuitBreaker {
@@ -105,7 +107,7 @@ impl CircuitBreaker {
 
     /// Opens the breaker, unless only the receipt has failed. `random` must be 64 uniform bits.
     pub fn record_failure(&mut self, failure: BreakerFailure, random: u64) {
-        let BreakerFailure { scope, failures_before, at_ms, wait } = failure;
+        let BreakerFailure { scope, failures_before, at_ms, wait, wait_max } = failure;
         match scope {
             FailureScope::Receipt => return,
             // Several attempts were in progress when the destination failed. The first one has
@@ -118,7 +120,7 @@ impl CircuitBreaker {
             FailureScope::Network => {}
         }
         let wait = wait.unwrap_or_else(|| backoff::delay(self.record.failures, random));
-        self.record.not_before_ms = at_ms.saturating_add(millis(wait));
+        self.record.not_before_ms = at_ms.saturating_add(millis(wait.min(wait_max)));
         self.is_closed = false;
     }
 }
@@ -134,7 +136,8 @@ mod tests {
     }
 
     fn failure(breaker: &CircuitBreaker, scope: FailureScope, at_ms: u64) -> BreakerFailure {
-        BreakerFailure { scope, failures_before: breaker.failures(), at_ms, wait: None }
+        let failures_before = breaker.failures();
+        BreakerFailure { scope, failures_before, at_ms, wait: None, wait_max: Duration::MAX }
     }
 
     /// Fails an attempt with the longest wait, and returns the end of the wait.

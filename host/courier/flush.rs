@@ -269,10 +269,12 @@ impl<F: Forwarder> FlushRun<F> {
         self.probes += usize::from(kind == AttemptKind::Probe);
         let (courier, forwarder) = (self.courier.clone(), self.forwarder.clone());
         let (to, breaker) = (queue.to.clone(), queue.breaker.clone());
+        let retry_ms = self.began_ms..self.deadline_ms().unwrap_or(self.began_ms);
         let mut abandon = self.abandon.subscribe();
         self.attempts.spawn(async move {
             let abandoned = async { drop(abandon.wait_for(|abandon| *abandon).await) };
-            let attempt = courier.attempt(forwarder, receipt.clone(), to, breaker, abandoned);
+            let attempt =
+                courier.attempt(forwarder, receipt.clone(), to, breaker, retry_ms, abandoned);
             let result = attempt.await;
             (at, receipt, result)
         });

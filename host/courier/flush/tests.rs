@@ -166,6 +166,40 @@ async fn an_interrupted_bundle_is_continued_before_others() {
     assert!(attempted[1..3].iter().all(|id| *id == attempted[0]), "{attempted:?}");
 }
 
+/// A destination that returns by the deadline gets its bundles, within twice its absence.
+#[tokio::test]
+async fn a_flush_retries_until_its_deadline_after_any_outage() {
+    static NOW_MS: AtomicU64 = AtomicU64::new(TIME_MS);
+    const RETRY_MS: u64 = 30_000;
+    let mode = FlushMode::All { retry_for: Duration::from_millis(RETRY_MS) };
+    for (failed_flushes, bundles) in [(0, 1), (6, 3), (15, 1), (15, 3)] {
+        for absence_ms in [1_000, 5_000, RETRY_MS, RETRY_MS + 1] {
+            let node = TestCourier::new(|| NOW_MS.load(Ordering::SeqCst));
+            (0..bundles).for_each(|number| node.send(&[number]));
+            for _ in 0..failed_flushes {
+                node.flush(ALL, false).await;
+                NOW_MS.fetch_add(1, Ordering::SeqCst);
+            }
+            let began_ms = NOW_MS.load(Ordering::SeqCst);
+            // The clock moves only to the announced time of the next attempt.
+            let skip_wait = |event| {
+                if let FlushEvent::Failed { due_ms, .. } = event {
+                    let elapsed_ms = (due_ms - began_ms).min(RETRY_MS);
+                    NOW_MS.store(began_ms + elapsed_ms, Ordering::SeqCst);
+                    node.destination.is_reachable.store(elapsed_ms >= absence_ms, Ordering::SeqCst);
+                }
+            };
+            let stuck = tokio::time::sleep(Duration::from_secs(60));
+            let flush = node.courier.flush(node.destination.clone(), mode, route, skip_wait, stuck);
+            let summary = flush.await.unwrap();
+            let case = format!("{failed_flushes} flushes, {absence_ms} ms: {summary:?}");
+            assert_eq!(summary.pending == 0, absence_ms <= RETRY_MS, "{case}");
+            assert!(!summary.interrupted && summary.failures < 30, "{case}");
+            assert!(NOW_MS.load(Ordering::SeqCst) - began_ms <= 2 * absence_ms, "{case}");
+        }
+    }
+}
+
 /// A flush may take longer to record a failure than the wait after it lasts.
 #[tokio::test]
 async fn a_slow_flush_does_not_retry_after_its_deadline() {
