@@ -342,10 +342,12 @@ impl Courier {
         let is_interruption = scope == FailureScope::Connection;
         let former = if is_interruption { 0 } else { receipt.attempts };
         let (now_ms, attempts) = (self.now_ms(), former.saturating_add(1));
+        // Each probe of a failing destination may be the first attempt of its receipt.
+        let failures = attempts.max(failures_before.saturating_add(1));
         // Wait that the network or the destination imposes on all receipts for the destination.
         let imposed = match (scope, retry_after) {
             (FailureScope::Network, _) => Some(backoff::offline(self.random())),
-            (_, Some(pause)) => Some(backoff::after_retry_after(pause, attempts, self.random())),
+            (_, Some(pause)) => Some(backoff::after_retry_after(pause, failures, self.random())),
             (_, None) => None,
         };
         let wait_max = backoff::wait_max(&retry_ms, now_ms, retry_after.unwrap_or_default());

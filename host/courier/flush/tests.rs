@@ -20,6 +20,8 @@ const TIME_MS: u64 = CLOCK_SET_MS + 500 * DAY_MS;
 #[derive(Default)]
 struct FakeDestination {
     is_reachable: AtomicBool,
+    /// Whether it replies with `Retry-After: 0` instead.
+    is_busy: AtomicBool,
     /// Notified with each reply.
     replied: Notify,
 }
@@ -37,6 +39,15 @@ impl Forwarder for FakeDestination {
             return Ok(ForwardOutcome::Acknowledged(
                 Acknowledgement::sign(outbound.delivery, 1, &Self::key()).to_bytes().into(),
             ));
+        }
+        if self.is_busy.load(Ordering::SeqCst) {
+            return Err(ForwardError::Refused {
+                message: Message::new("is busy"),
+                status: 429,
+                code: None,
+                signed: None,
+                retry_after: Some(Duration::ZERO),
+            });
         }
         Err(ForwardError::Unreachable { message: Message::new("cannot be reached") })
     }
@@ -172,10 +183,12 @@ async fn a_flush_retries_until_its_deadline_after_any_outage() {
     static NOW_MS: AtomicU64 = AtomicU64::new(TIME_MS);
     const RETRY_MS: u64 = 30_000;
     let mode = FlushMode::All { retry_for: Duration::from_millis(RETRY_MS) };
-    for (failed_flushes, bundles) in [(0, 1), (6, 3), (15, 1), (15, 3)] {
+    let outages = [(0, 1, false), (6, 3, false), (15, 1, false), (15, 3, true), (0, 40, true)];
+    for (failed_flushes, bundles, is_busy) in outages {
         for absence_ms in [1_000, 5_000, RETRY_MS, RETRY_MS + 1] {
             let node = TestCourier::new(|| NOW_MS.load(Ordering::SeqCst));
             (0..bundles).for_each(|number| node.send(&[number]));
+            node.destination.is_busy.store(is_busy, Ordering::SeqCst);
             for _ in 0..failed_flushes {
                 node.flush(ALL, false).await;
                 NOW_MS.fetch_add(1, Ordering::SeqCst);
