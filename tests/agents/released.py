@@ -1,4 +1,4 @@
-"""The packs and sessions of releases: ae8376b4 with python-data@2, before and after an update, and 240f7211."""
+"""The packs and sessions of releases: ae8376b4 with python-data@2, before and after an update, and later ones."""
 
 import json
 import shutil
@@ -64,4 +64,8 @@ async def check_version_3(node: Node) -> None:
     for evidence in "packs/session.zip", "session":
         verdict = node.output("verify", f"240f7211/{evidence}")
         assert verdict.startswith("agree"), verdict
+    shutil.unpack_archive(ROOT / "tests/releases/b22c2adf-proofs.tar.gz", node.work / "b22c2adf")
+    for pack in "scripts", "split":
+        verdict = node.output("verify", f"b22c2adf/packs/{pack}.zip")
+        assert verdict.startswith("agree") or ": agree" in verdict, verdict
     print("passed: released with python-data@3", flush=True)

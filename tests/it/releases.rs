@@ -2,16 +2,17 @@
 //! `tests/releases/` is a data directory with three receipts, three modules, a rotated key, offers,
 //! three ended tasks, and one task that a kill interrupted.
 
+mod couriers;
 mod proofs;
 
 use std::process::Command;
 
 use compute_host::prices::{Lane, Settings, SharedBoard};
 
-use crate::support::{TestNode, Workplace, reserve_port, root, wait_until};
+use crate::support::{TestNode, Workplace, root};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
-const OFFERED_MS: [(&str, u64); 8] = [
+const OFFERED_MS: [(&str, u64); 9] = [
     ("40de36c", 1_797_806_400_000),
     ("4e559fe", 1_797_806_400_000),
     ("994d714", 1_797_927_600_000),
@@ -20,10 +21,11 @@ const OFFERED_MS: [(&str, u64); 8] = [
     ("b7dcbe88", 1_798_514_900_000),
     ("ae8376b4", 1_798_709_700_000),
     ("240f7211", 1_798_815_000_000),
+    ("b22c2adf", 1_798_983_700_000),
 ];
 
 /// The version that each release prints.
-const VERSIONS: [(&str, &str); 7] = [
+const VERSIONS: [(&str, &str); 8] = [
     ("4e559fe", "0.1.0"),
     ("994d714", "0.2.0"),
     ("37d1d10b", "0.2.0"),
@@ -31,6 +33,7 @@ const VERSIONS: [(&str, &str); 7] = [
     ("b7dcbe88", "0.3.0"),
     ("ae8376b4", "0.4.0"),
     ("240f7211", "0.5.0"),
+    ("b22c2adf", "0.6.0"),
 ];
 
 /// Result of the module `words` on [`LINES`], from the program that wrote the archive.
@@ -103,6 +106,17 @@ fn the_version_is_that_of_no_release() {
         let (_, version) = release.unwrap_or_else(|| panic!("add {commit} to VERSIONS"));
         assert_ne!(env!("CARGO_PKG_VERSION"), version, "raise the version after {commit}");
     }
+}
+
+#[test]
+fn data_of_b22c2adf_opens_whole() {
+    let tasks = [
+        "fca125930e7a220cd00ea934fbc47eab",
+        "a73b3d8fdfe63c03ad9a4910cf3e7342",
+        "d7df07b4f5c7860023328b007f40d7e6",
+        "c6ef18a2fd06726a984d8946fffffa96",
+    ];
+    assert_has_proof(&opened_whole("b22c2adf", tasks));
 }
 
 #[test]
@@ -254,25 +268,41 @@ fn a_former_receipt_keeps_its_id_and_precedes_new_versions() {
     assert_eq!(send(&[b'1'; 777])["was"], "new");
 }
 
-/// The laptop has pending versions for the office, whose listener it has pinned.
+/// The archive has a seller's backup, and the secrets of a valid token and of a revoked one.
 #[test]
-fn the_couriers_of_240f7211_go_on() {
-    let here = written_by("240f7211-courier");
-    let address = format!("127.0.0.1:{}", reserve_port());
-    let peers = here.path("laptop/state/courier/peers");
-    let text = std::fs::read_to_string(&peers).unwrap();
-    here.file(peers, text.replace("127.0.0.1:7947", &address));
-    let mut serve = here.command(["--data-dir", "office", "serve", "--listen", "127.0.0.1:0"]);
-    serve.args(["--courier-listen", &address, "--inbox", "Inbox"]);
-    let _office = TestNode::spawn(&here, serve);
+fn a_seller_starts_from_a_backup_of_b22c2adf() {
+    let here = written_by("b22c2adf-backup");
+    std::fs::rename(here.path("backup"), here.path("node-data")).unwrap();
+    printed(&here, "fsck");
+    let balances = printed(&here, "account list --json");
+    assert!(balances.contains("\"19.98\""), "{balances}");
 
-    let laptop = |line: &str| printed(&here, &format!("--data-dir laptop courier {line}"));
-    assert!(laptop("rewards --json").contains("\"credit\":28,"));
-    laptop("flush");
-    for file in ["report.csv", "sealed.txt", "survey/notes.txt", "survey/logs/b.log"] {
-        let sent = std::fs::read(here.path(file)).unwrap();
-        let received = here.path("Inbox/laptop").join(file);
-        wait_until(file, || std::fs::read(&received).is_ok_and(|bytes| bytes == sent));
-    }
-    laptop("fsck");
+    let node = TestNode::start_in(&here);
+    let get = |token: &str, path: &str| {
+        let secret = std::fs::read_to_string(here.path(format!("{token}.token"))).unwrap();
+        let bearer = format!("Bearer {}", secret.trim());
+        node.request(&format!("GET /v1/{path}"), &[("authorization", bearer.as_str())], b"")
+    };
+    assert_eq!(get("shop", "proofs/paid").json()["slice_id"], "paid");
+    let runs = get("shop", "runs").text();
+    assert!(runs.contains("two.txt"), "{runs}");
+    assert_eq!(get("shop", "slices/03bbf22c3bda71fefa912e9c4b7b2e9d").json()["state"], "done");
+    assert_eq!(get("revoked", "runs").status(), 401);
+}
+
+#[test]
+fn fsck_requires_the_config_of_a_backup_of_b22c2adf() {
+    let here = written_by("b22c2adf-backup");
+    std::fs::remove_file(here.path("backup/config.toml")).unwrap();
+    let ran = here.run("--data-dir backup fsck");
+    assert!(ran.code == 1 && ran.stderr.contains("config.toml"), "{ran:?}");
+}
+
+/// Without the corpus, one new input does not find the difference.
+#[test]
+fn a_search_resumes_from_a_corpus_of_b22c2adf() {
+    let here = written_by("b22c2adf-proofs");
+    let compare = "compare search/old.wat search/new.wat search/year.txt --engines winch";
+    let ran = here.run(&format!("{compare} --search=1 --corpus search/corpus"));
+    assert!(ran.code == 1 && ran.stdout.contains("difference-abcfe76e6ab9"), "{ran:?}");
 }

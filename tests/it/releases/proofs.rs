@@ -206,3 +206,10 @@ fn packs_of_240f7211_are_verified() {
         assert!(verdict.starts_with("agree"), "{pack}: {verdict}");
     }
 }
+
+/// Its job has an input name. `tests/agents/released.py` verifies the packs of scripts.
+#[test]
+fn a_pack_of_b22c2adf_is_verified() {
+    let verdict = printed(&written_by("b22c2adf-proofs"), "verify packs/named.zip");
+    assert!(verdict.starts_with("agree"), "{verdict}");
+}
