@@ -92,19 +92,23 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("subjects", nargs="*", metavar="SUBJECT", help=f"{', '.join(SUBJECTS)}; by default all")
     parser.add_argument("--node", type=Path, metavar="PATH", help="use this program instead of building one")
+    parser.add_argument("--earlier", type=Path, metavar="PATH", help="an earlier release, as a peer for `commands`")
     parser.add_argument("--quick", action="store_true", help="one round on few inputs; writes nothing")
     parser.add_argument("--readme", choices=["write", "check"], help="only derive README.md's table from the results")
     options = parser.parse_args()
-    if options.readme and (options.subjects or options.node or options.quick):
+    if options.readme and (options.subjects or options.node or options.earlier or options.quick):
         parser.error("--readme measures nothing, so it takes no other argument")
     if unknown := set(options.subjects) - set(SUBJECTS):
         parser.error(f"there is no subject `{min(unknown)}`; the subjects are {', '.join(SUBJECTS)}")
     if not options.readme:
         if options.node and "debug" in options.node.resolve().parts and not options.quick:
             parser.error("the tables are for an optimised build; add --quick to try a debug build")
+        earlier = options.earlier.resolve() if options.earlier else None
+        if earlier and not earlier.is_file():
+            parser.error(f"--earlier needs a program, and there is no file `{earlier}`")
         with tempfile.TemporaryDirectory() as work:
             program = options.node.resolve() if options.node else build(Path(work))
-            measure(Bench(program, Path(work), is_quick=options.quick), options.subjects or SUBJECTS)
+            measure(Bench(program, Path(work), is_quick=options.quick, earlier=earlier), options.subjects or SUBJECTS)
     if options.readme == "check":
         if missing := [name for name in SUBJECTS if not results(TABLES.read_text(), name)]:
             sys.exit(f"each subject needs recorded results; run `benches/headline.py {' '.join(missing)}`")

@@ -48,8 +48,10 @@ class Timed:
 class Bench:
     """The program to measure, and a temporary directory."""
 
-    def __init__(self, program: Path, work: Path, *, is_quick: bool) -> None:
+    def __init__(self, program: Path, work: Path, *, is_quick: bool, earlier: Path | None = None) -> None:
         self.program, self.work, self.is_quick = program, work, is_quick
+        # The program of an earlier release, as a peer.
+        self.earlier = earlier
         # Versions and options of the current subject's peers, which stand above its table.
         self.peer_builds: set[str] = set()
         # Orphans become children of this process, so that `timed` counts a command's workers.
