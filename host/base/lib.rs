@@ -22,6 +22,7 @@ pub mod semaphore;
 pub mod process;
 pub mod pause;
 pub mod private_file;
+pub mod file_lock;
 pub mod node_files;
 pub mod random;
 pub mod line_file;

@@ -39,6 +39,10 @@ const ACCESS_PARTS: [&[u8]; 2] = [b"{\"servers\":\"", b"\"login\":{\"authority\"
 /// Entries of a data directory beside `state`.
 const DATA: [&str; 4] = ["cache", "config.toml", "price_board.bin", "price_board.journal"];
 
+/// The `.gitignore` of a new data directory. A `.gitignore` with other bytes is the user's own
+/// file.
+pub const GIT_IGNORE: &[u8] = b"/.gitignore\n/cache\n/config.toml\n/price_board.*\n/state\n";
+
 /// Device and inode.
 type FileId = (u64, u64);
 
@@ -166,6 +170,10 @@ impl NodeFiles {
         let is_data = match name.to_str()? {
             "server.key" | "server.conf" => is_secret_at(&directory.join("node.access")),
             "state" => self.is_data_directory(directory),
+            ".gitignore" => {
+                let read = || private_file::read_shared(path, GIT_IGNORE.len() as u64);
+                self.is_data_directory(directory) && read().is_ok_and(|bytes| bytes == GIT_IGNORE)
+            }
             name => {
                 // A damaged board is moved aside under another extension.
                 (DATA.contains(&name) || name.starts_with("price_board."))

@@ -181,6 +181,11 @@ pub fn end_runtime(runtime: Runtime) {
     drop(ender.spawn(move || drop(ManuallyDrop::into_inner(runtime))));
 }
 
+/// Returns the length to which this process may write a file (`ulimit -f`).
+pub fn file_bytes_max() -> u64 {
+    rustix::process::getrlimit(rustix::process::Resource::Fsize).current.unwrap_or(u64::MAX)
+}
+
 #[cfg(test)]
 mod tests {
     use std::sync::mpsc;

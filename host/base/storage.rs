@@ -8,6 +8,7 @@ mod record_log;
 mod staging;
 mod required;
 mod database;
+mod turns;
 mod retention;
 
 use std::fmt::Display;
@@ -15,6 +16,9 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+pub use self::database::shared::{
+    DERIVED_KEYS, KeyOrder, RecordSchema, RecordTree, SharedDatabase, Transaction,
+};
 pub use self::database::{
     Change, Database, DatabaseFiles, FormerLayout, KeyValue, WriteBatch, unused_path,
 };
@@ -27,6 +31,7 @@ pub use self::reserve::{Reserve, is_no_space};
 pub use self::retention::{Amount, Evicted, Eviction, Retention};
 pub use self::staging::{StagedFile, WrittenFile};
 pub use self::staging::{StagingDirectory, digest_of, entries, if_exists};
+pub use self::turns::{HeldStore, StoreTurns};
 
 /// A failure of a store that is independent of its content.
 #[derive(Debug, thiserror::Error)]

@@ -16,6 +16,7 @@ mod files;
 mod migration;
 mod recovery;
 mod range;
+pub mod shared;
 
 use std::fs::File;
 use std::io;
@@ -28,7 +29,7 @@ use parking_lot::Mutex;
 pub use self::batch::WriteBatch;
 use self::end::{EndFile, LogEnd};
 pub use self::files::{DatabaseFiles, unused_path};
-use self::index::{KEYS_END, SledIndex};
+use self::index::{KEYS_END, RecordIndex as _, SledIndex};
 use self::log::{BatchLog, NewLog};
 pub use self::migration::FormerLayout;
 use self::range::RecordRange;
@@ -145,8 +146,7 @@ impl Database {
     /// Warns of a loss and its `effect`, and goes on after `repair`, which makes the remaining
     /// records consistent.
     pub fn accept_loss(&self, effect: &str, mut repair: WriteBatch) -> Result<(), StorageError> {
-        let loss = self.loss()?.unwrap_or_default();
-        warn(format_args!("the store `{}` is damaged: {loss}; {effect}", self.path.display()));
+        warn_of_loss(&self.path, &self.loss()?.unwrap_or_default(), effect);
         repair.remove(LOSS_KEY);
         self.flush(self.apply(repair)?)
     }
@@ -252,8 +252,7 @@ impl Database {
 
         let mut writer = self.writer.lock();
         writer.log.synced = confirmed.bytes;
-        let needed = NewLog::bytes_for(confirmed.contents).max(writer.postponed_at);
-        if writer.log.bytes > 2 * needed + SLACK_BYTES {
+        if is_log_sparse(writer.log.end(confirmed.contents), writer.postponed_at) {
             self.compact(&mut end, &mut writer)?;
             if self.in_index(|index| index.is_sparse())? {
                 self.rebuild_index(&writer.log)?;
@@ -329,6 +328,15 @@ impl Database {
     pub fn break_sync(&self) {
         self.end.lock().file = File::open("/dev/null").expect("Linux has this device");
     }
+}
+
+/// `postponed_at` is the length of the log at its last failed compaction.
+fn is_log_sparse(end: LogEnd, postponed_at: u64) -> bool {
+    end.bytes > 2 * NewLog::bytes_for(end.contents).max(postponed_at) + SLACK_BYTES
+}
+
+fn warn_of_loss(path: &Path, loss: &str, effect: &str) {
+    warn(format_args!("the store `{}` is damaged: {loss}; {effect}", path.display()));
 }
 
 fn of_store(path: &Path) -> impl Fn(io::Error) -> StorageError + Copy + '_ {

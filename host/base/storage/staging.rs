@@ -2,7 +2,7 @@
 //! a final name never refers to a partial file.
 
 use std::fs::File;
-use std::io::{self, Read, Write as _};
+use std::io::{self, BufRead as _, Read, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -156,11 +156,16 @@ impl WrittenFile {
 
 /// Returns the digest of the rest of a file, from its current position.
 pub fn digest_of(file: &mut impl Read) -> io::Result<Digest> {
-    let (mut hasher, mut buffer) = (Hasher::default(), vec![0; READ_BYTES]);
+    let mut hasher = Hasher::default();
+    // This reader does not clear its buffer, which takes longer than the hash of a small file.
+    let mut file = io::BufReader::with_capacity(READ_BYTES, file);
     loop {
-        match file.read(&mut buffer) {
-            Ok(0) => return Ok(hasher.finish()),
-            Ok(read) => hasher.update(&buffer[..read]),
+        match file.fill_buf() {
+            Ok([]) => return Ok(hasher.finish()),
+            Ok(piece) => {
+                hasher.update(piece);
+                file.consume(file.buffer().len());
+            }
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(cause) => return Err(cause),
         }

@@ -74,6 +74,26 @@ impl RecordSum {
 
 pub type IndexRecords<'a> = &'a mut dyn DoubleEndedIterator<Item = io::Result<KeyValue>>;
 
+pub type AllRecords<'a> = &'a mut dyn Iterator<Item = io::Result<KeyValue>>;
+
+/// The second copy of a database's records, as far as its recovery needs it.
+pub trait RecordIndex: Sized {
+    /// Replaces the index of the database at `database` by an empty one.
+    fn create(database: &Path) -> io::Result<Self>;
+
+    /// Opens an index and reads it in full. Fails unless it has exactly these records.
+    fn open(database: &Path, contents: RecordSum) -> io::Result<Self>;
+
+    fn contents(&self) -> RecordSum;
+
+    /// Fails unless the records that were `found` in the index are those that it was given.
+    fn confirm(&mut self, found: RecordSum) -> io::Result<()>;
+
+    fn apply(&mut self, batch: &WriteBatch) -> io::Result<()>;
+
+    fn read_all<T>(&mut self, read: impl FnOnce(AllRecords) -> T) -> io::Result<T>;
+}
+
 pub struct SledIndex {
     path: PathBuf,
     /// `None` after [`SledIndex::close`].
@@ -83,17 +103,15 @@ pub struct SledIndex {
     is_in_doubt: bool,
 }
 
-impl SledIndex {
-    /// Replaces the index of the database at `database` by an empty one.
-    pub fn create(database: &Path) -> io::Result<Self> {
+impl RecordIndex for SledIndex {
+    fn create(database: &Path) -> io::Result<Self> {
         let path = database.join("index");
         if_exists(fs::remove_dir_all(&path))?;
         Self::at(path, RecordSum::default())
     }
 
-    /// Opens an index that was closed, and has exactly these records. All are read, because sled
-    /// can skip a segment in silence.
-    pub fn open(database: &Path, contents: RecordSum) -> io::Result<Self> {
+    /// The index must have been closed. sled can skip a segment in silence.
+    fn open(database: &Path, contents: RecordSum) -> io::Result<Self> {
         let path = database.join("index");
         fs::remove_file(path.join(CLOSED))?;
         // sled's threads can hold its lock for a moment after it was closed in this process.
@@ -110,21 +128,48 @@ impl SledIndex {
         index.confirm(found).map(|()| index)
     }
 
+    fn contents(&self) -> RecordSum {
+        self.contents
+    }
+
+    fn confirm(&mut self, found: RecordSum) -> io::Result<()> {
+        let is_equal = found == self.contents;
+        let differs = || io::Error::other("its index differs from its log");
+        self.call(|_| is_equal.then_some(()).ok_or_else(differs))
+    }
+
+    fn apply(&mut self, batch: &WriteBatch) -> io::Result<()> {
+        for (key, value) in batch.changes() {
+            if let Some(former) = self.call(|db| replace(db, key, value))? {
+                self.contents.count(-1, key, &former);
+            }
+            if let Some(value) = value {
+                self.contents.count(1, key, value);
+            }
+        }
+        self.unflushed_bytes += batch.0.len();
+        if self.unflushed_bytes > UNFLUSHED_BYTES_MAX {
+            self.unflushed_bytes = 0;
+            self.call(|db| Ok(db.flush()?))?;
+        }
+        Ok(())
+    }
+
+    fn read_all<T>(&mut self, read: impl FnOnce(AllRecords) -> T) -> io::Result<T> {
+        self.scan(&[][..]..KEYS_END, |records| Ok(read(records)))
+    }
+}
+
+impl SledIndex {
     fn at(path: PathBuf, contents: RecordSum) -> io::Result<Self> {
         start_sled()?;
         let db = Some(open_sled(&path, SEGMENT_BYTES)?);
         Ok(Self { path, db, contents, unflushed_bytes: 0, is_in_doubt: false })
     }
 
-    pub const fn contents(&self) -> RecordSum {
-        self.contents
-    }
-
-    /// Fails unless the records that were `found` in the index are those that it was given.
-    pub fn confirm(&mut self, found: RecordSum) -> io::Result<()> {
-        let is_equal = found == self.contents;
-        let differs = || io::Error::other("its index differs from its log");
-        self.call(|_| is_equal.then_some(()).ok_or_else(differs))
+    /// Returns whether the database at `database` has such an index, after a clean end.
+    pub fn is_closed(database: &Path) -> bool {
+        database.join("index").join(CLOSED).exists()
     }
 
     pub fn is_sparse(&self) -> io::Result<bool> {
@@ -149,23 +194,6 @@ impl SledIndex {
                 Ok((key, value))
             }))
         })
-    }
-
-    pub fn apply(&mut self, batch: &WriteBatch) -> io::Result<()> {
-        for (key, value) in batch.changes() {
-            if let Some(former) = self.call(|db| replace(db, key, value))? {
-                self.contents.count(-1, key, &former);
-            }
-            if let Some(value) = value {
-                self.contents.count(1, key, value);
-            }
-        }
-        self.unflushed_bytes += batch.0.len();
-        if self.unflushed_bytes > UNFLUSHED_BYTES_MAX {
-            self.unflushed_bytes = 0;
-            self.call(|db| Ok(db.flush()?))?;
-        }
-        Ok(())
     }
 
     pub fn close(&mut self) {
@@ -258,6 +286,6 @@ fn piece_key(key: &[u8], number: u32) -> Vec<u8> {
     [KEYS_END, &shortened(Digest::of(key)), &number.to_be_bytes()].concat()
 }
 
-fn shortened(digest: Digest) -> [u8; 16] {
+pub fn shortened(digest: Digest) -> [u8; 16] {
     *digest.as_bytes().first_chunk().expect("a digest has 32 bytes")
 }

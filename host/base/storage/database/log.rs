@@ -101,14 +101,39 @@ impl BatchLog {
     }
 
     /// Gives each whole batch to `each`, also those behind damage.
-    pub fn read(
+    pub fn read(&self, each: impl FnMut(&WriteBatch) -> io::Result<()>) -> io::Result<LogSurvey> {
+        self.read_from(0, each)
+    }
+
+    /// Makes a log durable that may be longer than its confirmed end, and reads it from the batch
+    /// at `offset` on. Cuts off what a crash has torn, unless the log is damaged.
+    pub fn read_unconfirmed(
+        &mut self,
+        offset: u64,
+        each: impl FnMut(&WriteBatch) -> io::Result<()>,
+    ) -> io::Result<LogSurvey> {
+        private_file::sync_and_evict(&self.file)?;
+        let survey = self.read_from(offset, each)?;
+        if !survey.is_damaged() && !survey.is_newer {
+            if survey.whole < self.bytes {
+                self.file.set_len(survey.whole)?;
+                self.file.sync_data()?;
+            }
+            (self.bytes, self.synced) = (survey.whole, survey.whole);
+        }
+        Ok(survey)
+    }
+
+    fn read_from(
         &self,
+        offset: u64,
         mut each: impl FnMut(&WriteBatch) -> io::Result<()>,
     ) -> io::Result<LogSurvey> {
-        let mut survey = LogSurvey { confirmed: self.synced, ..LogSurvey::default() };
-        let (mut begun, mut last_end) = (None, 0);
+        let mut survey =
+            LogSurvey { whole: offset, confirmed: self.synced, ..LogSurvey::default() };
+        let (mut begun, mut last_end) = (None, offset);
         let file = self.file.try_clone()?;
-        for record in RecordIter::new(framing(self.generation), file, 0, self.bytes) {
+        for record in RecordIter::new(framing(self.generation), file, offset, self.bytes) {
             let LogRecord::Whole { offset, payload } = record? else {
                 begun = None;
                 continue;

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::batch::WriteBatch;
 use super::end::{EndFile, LogEnd};
 use super::files::DatabaseFiles;
-use super::index::{IndexRecords, KEYS_END, SledIndex};
+use super::index::{RecordIndex, SledIndex};
 use super::log::{BatchLog, LogSurvey, NewLog, remove_leftovers};
 use super::of_store;
 use crate::private_file;
@@ -16,14 +16,14 @@ use crate::storage::{StorageError, warn};
 /// The key of the description of a loss that the store has not accepted yet.
 pub const LOSS_KEY: &[u8] = b"\0loss";
 
-pub struct Recovered {
+pub struct Recovered<I> {
     pub log: BatchLog,
     pub end: EndFile,
-    pub index: SledIndex,
+    pub index: I,
     pub was_rebuilt: bool,
 }
 
-impl Recovered {
+impl<I: RecordIndex> Recovered<I> {
     pub fn from_disk(path: &Path) -> Result<Self, StorageError> {
         let io = of_store(path);
         let confirmed = LogEnd::read(path).map_err(io)?;
@@ -39,7 +39,7 @@ impl Recovered {
         };
         let index = confirmed
             .filter(is_last)
-            .and_then(|end| Some((SledIndex::open(path, end.contents).ok()?, end.generation)));
+            .and_then(|end| Some((I::open(path, end.contents).ok()?, end.generation)));
 
         let (log, index, was_rebuilt) = match (log, index) {
             (Some((log, survey)), Some((index, _))) if !survey.is_damaged() => (log, index, false),
@@ -72,22 +72,18 @@ fn surveyed(path: &Path, mut log: BatchLog) -> io::Result<(BatchLog, LogSurvey)>
         let survey = log.read(|_| Ok(())).unwrap_or(unread);
         return Ok((log, survey));
     }
-    private_file::sync_and_evict(&log.file)?;
     private_file::sync_directory(path)?;
-    let survey = log.read(|_| Ok(()))?;
-    if !survey.is_damaged() && !survey.is_newer {
-        if survey.whole < log.bytes {
-            log.file.set_len(survey.whole)?;
-            log.file.sync_data()?;
-        }
-        (log.bytes, log.synced) = (survey.whole, survey.whole);
-    }
+    let survey = log.read_unconfirmed(0, |_| Ok(()))?;
     Ok((log, survey))
 }
 
 /// Builds a new index. If the log is damaged, a new one has the remaining records and the loss.
-fn rebuild(path: &Path, log: BatchLog, first: LogSurvey) -> io::Result<(BatchLog, SledIndex)> {
-    let mut index = SledIndex::create(path)?;
+fn rebuild<I: RecordIndex>(
+    path: &Path,
+    log: BatchLog,
+    first: LogSurvey,
+) -> io::Result<(BatchLog, I)> {
+    let mut index = I::create(path)?;
     let LogSurvey { whole, lost, .. } = log.read(|batch| index.apply(batch))?;
     if lost == 0 && whole == log.bytes {
         return Ok((log, index));
@@ -123,11 +119,11 @@ pub fn rebuild_again(
     Ok(())
 }
 
-fn log_of(path: &Path, generation: u64, index: &mut SledIndex) -> io::Result<BatchLog> {
+/// Replaces the log by one with the records of the index.
+pub fn log_of(path: &Path, generation: u64, index: &mut impl RecordIndex) -> io::Result<BatchLog> {
     let watch = DiskWatch::default();
     // A full disk must raise no doubt about the only whole copy.
-    let write = |all: IndexRecords| Ok(NewLog::write(path, generation, all, &watch));
-    let new = index.scan(&[][..]..KEYS_END, write)??;
+    let new = index.read_all(|all| NewLog::write(path, generation, all, &watch))??;
     index.confirm(new.contents)?;
     new.install()
 }

@@ -11,9 +11,9 @@ use super::migration::{FORMER_SEGMENT_BYTES, STUB, VERSION_KEY};
 use super::*;
 use crate::storage::encode;
 
-type Records = BTreeMap<Vec<u8>, Vec<u8>>;
+pub type Records = BTreeMap<Vec<u8>, Vec<u8>>;
 
-fn place() -> (tempfile::TempDir, PathBuf) {
+pub fn place() -> (tempfile::TempDir, PathBuf) {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("database");
     (directory, path)
@@ -37,7 +37,7 @@ fn records(database: &Database) -> Records {
     database.prefixed(b"k").map(plain).collect()
 }
 
-fn flip(path: &Path, at: usize) {
+pub fn flip(path: &Path, at: usize) {
     let mut bytes = fs::read(path).unwrap();
     bytes[at] ^= 1;
     fs::write(path, bytes).unwrap();
