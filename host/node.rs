@@ -198,7 +198,6 @@ impl LockedDataDir {
         self.open(config, capacity, recompile, None, 0)
     }
 
-    /// Opens the proofs for a command, which may need none of those that are there.
     fn open_proofs(
         &self,
         config: &Config,
@@ -291,6 +290,7 @@ impl LockedDataDir {
         let capacity = config.capacity(None).for_several();
         let recompile = config.modules.tiering.then_some(recompile);
         let proofs = self.open_proofs(&config, notify)?;
+        proofs.open_table()?;
         proofs.trim()?;
         let market = open_market(&directory, &config)?;
         Earnings::import(&market, proofs.earnings()?)?;

@@ -85,6 +85,14 @@ impl NodeRuns {
         if let Some(found) = self.show_exactly(tenant, id)? {
             return Ok(found);
         }
+        // `list` prints such prefixes, and the search below reads all proofs.
+        if id.len() >= page::PROOF_ID_DIGITS_MIN
+            && let (Some(store), Ok(prefix)) = (self.slices.runner().store(), id.parse())
+            && let Some(only) = store.only_id_with(tenant, &prefix)?
+            && let Some(found) = self.show_exactly(tenant, only.as_str())?
+        {
+            return Ok(found);
+        }
         let mut list = ListRuns { id: Some(id.to_owned()), max: Some(2), ..ListRuns::default() };
         let mut found = Vec::new();
         loop {

@@ -135,13 +135,13 @@ fn only_an_unclean_end_causes_a_rebuild() {
     let node = node.restart();
     assert_eq!(rebuilds(&node), [0.0; 3]);
     let node = node.kill_and_restart();
-    assert_eq!(rebuilds(&node), [1.0; 3]);
+    assert_eq!(rebuilds(&node), [0.0, 1.0, 1.0], "only sled needs a clean end");
     let here = node.here.clone();
     assert_eq!(node.stop(), 0);
     here.file("transcode.slice", "slice");
     for line in ["list", "run transcode.slice", "courier send transcode.slice alice"] {
         here.run(line).output();
-        assert_eq!(listing(&here, "%f\n").matches("closed\n").count(), 3, "{line}");
+        assert_eq!(listing(&here, "%f\n").matches("closed\n").count(), 2, "{line}");
     }
 }
 

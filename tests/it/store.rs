@@ -38,15 +38,13 @@ fn a_proof_is_stored_across_a_restart() {
 }
 
 #[test]
-fn a_store_that_another_process_has_open_is_not_moved() {
+fn two_processes_share_a_store() {
     let here = Workplace::new();
     let store = open(&here, 10);
     store.insert(&[(&Tenant::OWNER, &proof(slice_id(1), b"one"))]).unwrap();
-    let error = ProofStore::open(&here.path("proofs"), 10)
-        .err()
-        .expect("another process has the store open");
-    assert!(error.to_string().contains("could not acquire lock"), "{error}");
-    assert_eq!(stored(&store, 3), [1]);
+    let other = open(&here, 10);
+    other.insert(&[(&Tenant::OWNER, &proof(slice_id(2), b"two"))]).unwrap();
+    assert_eq!([stored(&store, 3), stored(&other, 3)], [[1, 2]; 2]);
 }
 
 #[test]

@@ -1,34 +1,43 @@
 //! Store of finished proofs, by tenant and slice id. Lost proofs are computed again.
 //!
-//! The proofs are in a table. To open it takes longer than a small slice, and the more proofs it
-//! has, the longer. So a command first looks in a list of all names. If its slice is new, the proof
-//! goes into a short file, whose proofs a later command moves to the table.
+//! The proofs are in a [`SharedDatabase`], so any number of processes can use the store at once,
+//! and each call reads only the proofs that it concerns.
 
-mod names;
-mod recent;
+mod keys;
+mod logs;
 mod note;
 mod record;
+mod recent;
+mod usage;
 mod table;
 
 use std::collections::{BTreeMap, HashSet};
-use std::fs::File;
-use std::iter;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::{io, iter};
 
-use parking_lot::Mutex;
-
-use self::names::{KnownNames, NameList, name, tenant_in};
+use self::keys::{
+    EARNINGS, FILE_NAME, LOG, NAME, name, numbered_key, proof_key, tenant_of, token_of,
+};
+use self::logs::LOGS_BYTES_MAX;
 pub use self::note::{RunMark, RunNote};
-use self::recent::{RecentProof, RecentProofs};
+use self::recent::RecentProofs;
 pub(super) use self::record::{NewRecord, ProofRecord};
-use self::table::{FORMER, ProofTable, stored_part};
+use self::table::ProofTable;
+use self::usage::PROOFS;
 use super::earnings::Earnings;
+use crate::base::private_file;
 use crate::digest::Digest;
 use crate::job::{OwnerName, SliceId, Tenant};
 use crate::proof::{Agreement, SliceProof};
 use crate::sandbox::SCRIPT_ASSET;
-use crate::storage::{Database, StorageError, StoreHealth, warn};
+use crate::storage::{
+    Database, KeyOrder, RecordSchema as _, RecordTree, SharedDatabase, StorageError, StoreHealth,
+    Transaction, decode, if_exists, warn,
+};
+
+/// Most proofs that one batch inserts.
+const BATCH_PROOFS_MAX: usize = 256;
 
 /// A proof to store, with all that belongs to it.
 #[derive(Clone, Copy)]
@@ -52,7 +61,7 @@ pub trait NumberedProofs: Iterator<Item = Result<(u64, SliceProof), StorageError
 
 impl<I: Iterator<Item = Result<(u64, SliceProof), StorageError>>> NumberedProofs for I {}
 
-/// The path to which an unusable table was moved, and what was wrong with it.
+/// The path to which an unusable store was moved, and what was wrong with it.
 pub type MovedAside = (PathBuf, &'static str);
 
 /// An opened store.
@@ -62,73 +71,54 @@ pub struct OpenedProofs {
 }
 
 pub struct ProofStore {
-    path: PathBuf,
+    database: SharedDatabase<ProofTable>,
     proofs_max: u64,
-    table: OnceLock<ProofTable>,
-    beside: Mutex<BesideTable>,
-    list: NameList,
-    /// Whether the list was whole when the store was opened.
-    was_listed: bool,
-    has_removed_list: Mutex<bool>,
-    on_moved: Box<dyn Fn(MovedAside) + Send + Sync>,
-    /// Lock file of the directory. Dropped after the table, so another process gets the directory
-    /// only after the database has released it.
+    logs_bytes_max: u64,
+    /// Lock file of the directory.
     _lock: Option<File>,
 }
 
-/// Proofs and names that are known without the table.
-struct BesideTable {
-    /// Names of the proofs in the table. `None` if only the table knows them.
-    names: Option<KnownNames>,
-    recent: RecentProofs,
-}
-
-impl BesideTable {
-    /// Returns whether there is no proof, neither here nor in the table.
-    fn is_empty(&self) -> bool {
-        self.names.as_ref().is_some_and(KnownNames::is_empty) && self.recent.proofs().is_empty()
-    }
-}
-
 impl ProofStore {
-    /// Opens or creates the store in the directory `path`, for `proofs_max` proofs. No other
-    /// process may have it open.
+    /// Opens or creates the store in the directory `path`, for `proofs_max` proofs. Other processes
+    /// may have it open too.
     pub fn open(path: &Path, proofs_max: u64) -> Result<OpenedProofs, StorageError> {
-        let moved = Arc::<Mutex<Option<MovedAside>>>::default();
-        let on_moved = moved.clone();
-        let on_moved = move |aside| *on_moved.lock() = Some(aside);
-        let store = Self::for_command(path, proofs_max, on_moved)?;
-        store.open_table()?;
-        let moved_aside = moved.lock().take();
+        let (database, moved_aside) = SharedDatabase::open(path)?;
+        let proofs_max = proofs_max.max(1);
+        let store = Self { database, proofs_max, logs_bytes_max: LOGS_BYTES_MAX, _lock: None };
+        store.import_recent()?;
         Ok(OpenedProofs { store, moved_aside })
     }
 
-    /// Opens the store for a command, as [`ProofStore::open`] does, but its table only when it is
-    /// needed. `on_moved` is called if the table was unusable.
+    /// Opens the store as [`ProofStore::open`] does. `on_moved` is called if it was unusable.
     pub fn for_command(
         path: &Path,
         proofs_max: u64,
         on_moved: impl Fn(MovedAside) + Send + Sync + 'static,
     ) -> Result<Self, StorageError> {
-        let recent_path = path.with_extension("recent");
-        let recent = RecentProofs::read(recent_path.clone(), proofs_max)
-            .map_err(StorageError::at(&recent_path))?;
-        let list = NameList::new(path.with_extension("names"), path.to_owned());
-        let has_table = path.exists();
-        let names = if has_table { list.read() } else { Some(KnownNames::default()) };
-        // The table takes the other proofs of a damaged file.
-        let names = names.filter(|_| recent.check().is_ok());
-        Ok(Self {
-            path: path.to_owned(),
-            proofs_max,
-            table: OnceLock::new(),
-            was_listed: has_table && names.is_some(),
-            has_removed_list: Mutex::default(),
-            beside: Mutex::new(BesideTable { names, recent }),
-            list,
-            on_moved: Box::new(on_moved),
-            _lock: None,
-        })
+        let OpenedProofs { store, moved_aside } = Self::open(path, proofs_max)?;
+        if let Some(moved_aside) = moved_aside {
+            on_moved(moved_aside);
+        }
+        Ok(store)
+    }
+
+    /// Takes over the proofs that an earlier release has kept beside the database, and removes that
+    /// release's list of names.
+    fn import_recent(&self) -> Result<(), StorageError> {
+        let path = self.database.path().with_extension("recent");
+        let io = StorageError::at(&path);
+        if_exists(fs::remove_file(path.with_extension("names"))).map_err(io)?;
+        let Some(file) = if_exists(private_file::open_existing(&path)).map_err(io)? else {
+            return Ok(());
+        };
+        // Another process may have imported the file while this one waited for the lock.
+        if !file.lock().and_then(|()| path.try_exists()).map_err(io)? {
+            return Ok(());
+        }
+        let recent = RecentProofs::read(&file).map_err(io)?;
+        recent.check(&path).unwrap_or_else(warn);
+        self.write(|records| recent.records().try_for_each(|new| table::insert(records, &new)))?;
+        fs::remove_file(&path).and_then(|()| private_file::sync_directory_of(&path)).map_err(io)
     }
 
     /// Holds `lock` while the store is open.
@@ -137,89 +127,47 @@ impl ProofStore {
         self
     }
 
-    /// Opens the table now, and not when it is first needed.
+    /// Reads both copies of all proofs, and repairs a damaged copy. Other calls check only what
+    /// they read.
     pub fn open_table(&self) -> Result<(), StorageError> {
-        self.table().map(drop)
+        self.database.scrub()
     }
 
-    /// Opens the table, and frees the space of the proofs above its limit.
+    /// Evicts the proofs above a limit that was lowered, and frees their space.
     #[doc(hidden)]
     pub fn trim(&self) -> Result<(), StorageError> {
-        self.table()?.trim()
+        if self.database.read(|tree| PROOFS.next_victim(tree, self.proofs_max))?.is_some() {
+            self.write(|_| Ok(()))?;
+            self.database.purge().unwrap_or_else(warn);
+        }
+        Ok(())
     }
 
     #[doc(hidden)]
     pub fn health(&self) -> StoreHealth {
-        self.table.get().map(ProofTable::health).unwrap_or_default()
+        self.database.health()
     }
 
     /// Fails if the store at `path` is damaged, and changes nothing.
     #[doc(hidden)]
     pub fn inspect(path: &Path) -> Result<(), StorageError> {
         if path.exists() {
-            Database::inspect(path, FORMER, |_| {})?;
+            Database::inspect(path, ProofTable::FORMER, |_| {})?;
         }
-        let recent = path.with_extension("recent");
-        RecentProofs::read(recent.clone(), 0).map_err(StorageError::at(&recent))?.check()
-    }
-
-    /// Returns the table. The first call opens it, and moves the recent proofs to it.
-    fn table(&self) -> Result<&ProofTable, StorageError> {
-        if let Some(table) = self.table.get() {
-            return Ok(table);
-        }
-        let mut beside = self.beside.lock();
-        if let Some(table) = self.table.get() {
-            return Ok(table);
-        }
-        let (table, moved_aside) = ProofTable::open(&self.path, self.proofs_max)?;
-        if let Some(moved_aside) = moved_aside {
-            (self.on_moved)(moved_aside);
-        }
-        let is_damaged = beside.recent.check().map_err(warn).is_err();
-        if is_damaged || !beside.recent.proofs().is_empty() {
-            self.remove_list()?;
-            let recent = beside.recent.proofs();
-            let tenants: Vec<Tenant> = recent.iter().map(|one| tenant_in(&one.name)).collect();
-            let new = recent.iter().zip(&tenants).map(|(recent, tenant)| NewRecord {
-                file_name: recent.file_name.as_deref(),
-                ..NewProof { log: &recent.log, ..(tenant, &recent.proof).into() }.into()
-            });
-            table.insert(&new.collect::<Vec<_>>())?;
-            beside.recent.remove().map_err(StorageError::at(&self.path))?;
-        }
-        beside.names = None;
-        Ok(self.table.get_or_init(|| table))
-    }
-
-    /// Returns the recent proof with this name, if there is one. Returns `None` if the table may
-    /// have a proof with this name.
-    fn beside_table(&self, name: &[u8]) -> Option<Option<RecentProof>> {
-        let beside = self.beside.lock();
-        let is_new = beside.names.as_ref().is_some_and(|names| !names.may_have(name));
-        is_new.then(|| beside.recent.get(name).cloned())
-    }
-
-    /// Removes the list of names before the table changes. The list would be void anyway, but a
-    /// power failure may undo the time of a change, and not the change.
-    fn remove_list(&self) -> Result<(), StorageError> {
-        let mut has_removed = self.has_removed_list.lock();
-        if !*has_removed {
-            self.list.remove().map_err(StorageError::at(&self.path))?;
-            *has_removed = true;
-        }
-        Ok(())
+        let path = path.with_extension("recent");
+        let recent = private_file::open_regular(&path).and_then(|file| RecentProofs::read(&file));
+        if_exists(recent).map_err(StorageError::at(&path))?.unwrap_or_default().check(&path)
     }
 
     /// Returns the error if the store has failed and accepts no writes.
     pub fn check(&self) -> Result<(), StorageError> {
-        self.table.get().map_or(Ok(()), ProofTable::check)
+        self.database.check()
     }
 
     /// Reopens a store that has failed. Returns whether the store had failed. Afterwards it
     /// reflects what is on disk.
     pub fn reopen(&self) -> Result<bool, StorageError> {
-        self.table.get().map_or(Ok(false), ProofTable::reopen)
+        self.database.reopen()
     }
 
     /// Returns the proof under `id` in `tenant`. A proof that is damaged, or not on disk, counts as
@@ -243,18 +191,28 @@ impl ProofStore {
         tenant: &Tenant,
         id: &SliceId,
     ) -> Result<Option<ProofRecord>, StorageError> {
-        match self.beside_table(&name(tenant, id)) {
-            Some(recent) => Ok(recent.map(|recent| recent.proof.into())),
-            None => self.table()?.record(tenant, id),
-        }
+        let found = self.database.read(|tree| table::record(tree, &name(tenant, id)))?;
+        Ok(found.map(|(_, record)| record).filter(|record| record.proof.slice_id() == id))
+    }
+
+    /// Returns the slice id that begins with `prefix`, if exactly one name in the store does.
+    pub(crate) fn only_id_with(
+        &self,
+        tenant: &Tenant,
+        prefix: &SliceId,
+    ) -> Result<Option<SliceId>, StorageError> {
+        let start = proof_key(&name(tenant, prefix));
+        let end = [&start[..], &[u8::MAX]].concat();
+        let found = self.database.read(|tree| tree.page(&start..&end, KeyOrder::Ascending, 2))?;
+        let [(key, _)] = &found[..] else { return Ok(None) };
+        // The owner's prefix can also match a token, whose name is no valid id.
+        Ok(format!("{prefix}{}", String::from_utf8_lossy(&key[start.len()..])).parse().ok())
     }
 
     /// Returns the log of the run that a stored proof is about; an empty one if it was evicted.
     pub fn log(&self, tenant: &Tenant, proof: &SliceProof) -> Result<Vec<u8>, StorageError> {
-        match self.beside_table(&name(tenant, proof.slice_id())) {
-            Some(recent) => Ok(recent.map(|recent| recent.log).unwrap_or_default()),
-            None => self.table()?.log(tenant, proof),
-        }
+        let name = name(tenant, proof.slice_id());
+        Ok(self.database.read(|tree| table::detail(tree, &name, LOG))?.unwrap_or_default())
     }
 
     /// Returns the name of the file whose run has made the proof under `id`.
@@ -263,21 +221,17 @@ impl ProofStore {
         tenant: &Tenant,
         id: &SliceId,
     ) -> Result<Option<String>, StorageError> {
-        match self.beside_table(&name(tenant, id)) {
-            Some(recent) => Ok(recent.and_then(|recent| recent.file_name)),
-            None => self.table()?.file_name(tenant, id),
-        }
+        let found = self.database.read(|tree| table::detail(tree, &name(tenant, id), FILE_NAME))?;
+        Ok(found.map(|file_name| String::from_utf8_lossy(&file_name).into_owned()))
     }
 
     pub(super) fn directory(&self) -> &Path {
-        self.path.parent().unwrap_or(&self.path)
+        let path = self.database.path();
+        path.parent().unwrap_or(path)
     }
 
     pub(crate) fn note(&self, tenant: &Tenant, id: &SliceId) -> Result<RunNote, StorageError> {
-        match self.beside_table(&name(tenant, id)) {
-            Some(_) => Ok(RunNote::default()),
-            None => self.table()?.note(tenant, id),
-        }
+        self.database.read(|tree| table::note(tree, &name(tenant, id)))
     }
 
     pub(crate) fn mark(
@@ -291,48 +245,67 @@ impl ProofStore {
         })
     }
 
+    /// Edits the notes of these claims durably, as far as they are still stored.
     pub(super) fn edit_notes(
         &self,
         tenant: &Tenant,
         proofs: &[SliceProof],
         edit: impl Fn(&mut RunNote),
     ) -> Result<(), StorageError> {
-        self.table()?.edit_notes(tenant, proofs, edit)
+        self.database.write(|records| {
+            for proof in proofs {
+                let name = name(tenant, proof.slice_id());
+                if let Some((sequence, stored)) = table::record(records, &name)?
+                    && stored.proof.claim() == proof.claim()
+                {
+                    let mut note = table::note(records, &name)?;
+                    edit(&mut note);
+                    table::insert_note(records, sequence, &note)?;
+                }
+            }
+            Ok(())
+        })
     }
 
     pub(crate) fn count(&self, tenant: &Tenant) -> Result<usize, StorageError> {
-        self.table()?.count(tenant)
+        Ok(self.database.read(|tree| PROOFS.total(tree, token_of(tenant)))? as usize)
     }
 
+    /// Removes all of a tenant, also from the files.
     pub(super) fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
-        let table = self.table()?;
-        self.remove_list()?;
-        table.forget(tenant)
+        let token = token_of(tenant);
+        self.database.write(|records| {
+            let own =
+                PROOFS.sequences(records, token, u64::MAX, KeyOrder::Ascending, usize::MAX)?;
+            own.into_iter().try_for_each(|sequence| table::remove(records, sequence))
+        })?;
+        self.database.purge()
     }
 
-    /// Returns the tenants that have had proofs since the store was opened.
+    /// Returns the tenants that have proofs.
     pub(crate) fn tenants(&self) -> Result<HashSet<Tenant>, StorageError> {
-        self.table()?.tenants()
+        let totals = self.database.read(|tree| PROOFS.totals(tree))?;
+        Ok(totals.iter().map(|(token, _)| tenant_of(token)).collect())
     }
 
     /// Returns the earnings that releases without a ledger have recorded.
     pub fn earnings(&self) -> Result<BTreeMap<OwnerName, Earnings>, StorageError> {
-        self.table()?.earnings()
+        let records: Vec<_> =
+            self.database.read(|tree| tree.starting_with(EARNINGS..EARNINGS + 1).collect())?;
+        let earnings = records.iter().filter_map(|(key, value)| {
+            Some((str::from_utf8(&key[1..]).ok()?.parse().ok()?, decode(value).ok()?))
+        });
+        Ok(earnings.collect())
     }
 
     /// Returns the proofs in `tenant`, newest first, with numbers below `before`. Does nothing
     /// before somebody asks for the first one.
     pub fn newest<'a>(&'a self, tenant: &'a Tenant, before: u64) -> impl NumberedProofs + 'a {
-        let newest = move || {
-            let is_empty = self.beside.lock().is_empty();
-            (!is_empty).then(|| self.table().and_then(|table| table.newest(tenant, before)))
-        };
-        iter::once_with(newest).flatten().flat_map(|newest| {
-            let (newest, error) = match newest {
-                Ok(newest) => (Some(newest), None),
-                Err(error) => (None, Some(Err(error))),
-            };
-            error.into_iter().chain(newest.into_iter().flatten())
+        let mut next_before = Some(before);
+        iter::from_fn(move || {
+            let before = next_before.take()?;
+            let found = self.database.read(|tree| newest_before(tree, tenant, before));
+            Some(found.transpose()?.inspect(|(sequence, _)| next_before = Some(*sequence)))
         })
     }
 
@@ -346,8 +319,7 @@ impl ProofStore {
             named.extend(assets.find(|(name, _)| *name == SCRIPT_ASSET).map(|(_, script)| *script));
             named.extend([job.args, job.world.environment]);
         }
-        // A write that fails meanwhile ends the list early.
-        self.check().map(|()| named)
+        Ok(named)
     }
 
     /// Stores proofs, each in its tenant, and returns when they are durable. After an error, each
@@ -356,50 +328,64 @@ impl ProofStore {
         &self,
         proofs: &[P],
     ) -> Result<(), StorageError> {
-        self.insert_records(&proofs.iter().copied().map(NewRecord::from).collect::<Vec<_>>())
+        proofs.chunks(BATCH_PROOFS_MAX).try_for_each(|batch| {
+            self.write(|records| {
+                batch.iter().try_for_each(|new| table::insert(records, &NewRecord::from(*new)))
+            })
+        })
     }
 
-    pub(super) fn insert_records(&self, proofs: &[NewRecord<'_>]) -> Result<(), StorageError> {
-        if self.insert_beside(proofs)? {
-            return Ok(());
-        }
-        let table = self.table()?;
-        self.remove_list()?;
-        table.insert(proofs)
+    /// Stores the results of runs in one batch. Returns for each whether it is stored: another
+    /// process may have given its id to another job while it ran.
+    pub(super) fn insert_results(&self, new: &[NewRecord<'_>]) -> Result<Vec<bool>, StorageError> {
+        self.write(|records| {
+            let mut are_stored = Vec::new();
+            for record in new {
+                let NewProof { tenant, proof, .. } = record.new;
+                let stored = table::record(records, &name(tenant, proof.slice_id()))?;
+                let is_free = stored.is_none_or(|(_, stored)| stored.yields_to(proof.job()));
+                if is_free {
+                    table::insert(records, record)?;
+                }
+                are_stored.push(is_free);
+            }
+            Ok(are_stored)
+        })
     }
 
-    /// Stores proofs without the table. Returns `false` if that is impossible.
-    fn insert_beside(&self, proofs: &[NewRecord<'_>]) -> Result<bool, StorageError> {
-        let beside = &mut *self.beside.lock();
-        let Some(names) = &beside.names else { return Ok(false) };
-        let recent = proofs.iter().map(|NewRecord { new, member_proof, file_name, .. }| {
-            let NewProof { tenant, proof, agreement, log } = *new;
-            let name = name(tenant, proof.slice_id());
-            let is_plain = member_proof.is_none() && agreement.is_none() && !names.may_have(&name);
-            let log = stored_part(proof.outcome(), log).into_owned();
-            let file_name = file_name.map(str::to_owned);
-            is_plain.then(|| RecentProof { name, proof: proof.clone(), log, file_name })
-        });
-        match recent.collect::<Option<Vec<_>>>() {
-            Some(recent) => beside.recent.add(recent).map_err(StorageError::at(&self.path)),
-            None => Ok(false),
-        }
+    /// Makes a change, and evicts what then exceeds the limits, in one batch.
+    fn write<T>(
+        &self,
+        change: impl Fn(&mut Transaction<ProofTable>) -> io::Result<T>,
+    ) -> Result<T, StorageError> {
+        self.database.write(|records| {
+            let result = change(records)?;
+            table::evict(records, self.proofs_max, self.logs_bytes_max).map(|()| result)
+        })
     }
 }
 
 impl Drop for ProofStore {
-    /// Writes the list of names for the next command, which opens the table if that fails.
-    fn drop(&mut self) {
-        let Some(table) = self.table.take().filter(|table| table.check().is_ok()) else { return };
-        let _ = if self.was_listed && !*self.has_removed_list.get_mut() {
-            drop(table);
-            self.list.renew()
-        } else {
-            let names: Result<Vec<_>, _> = table.names().collect();
-            drop(table);
-            names.map_or(Ok(()), |names| self.list.write(&names))
-        };
+    /// Does nothing. The trait is a part of the released interface.
+    fn drop(&mut self) {}
+}
+
+/// Returns the tenant's newest readable proof whose sequence number is below `before`.
+fn newest_before(
+    tree: &RecordTree,
+    tenant: &Tenant,
+    mut before: u64,
+) -> io::Result<Option<(u64, SliceProof)>> {
+    let token = token_of(tenant);
+    while let Some(sequence) = PROOFS.sequences(tree, token, before, KeyOrder::Descending, 1)?.pop()
+    {
+        let name = tree.get(&numbered_key(NAME, sequence))?.unwrap_or_default();
+        if let Some((_, record)) = table::record(tree, &name)? {
+            return Ok(Some((sequence, record.proof)));
+        }
+        before = sequence;
     }
+    Ok(None)
 }
 
 #[cfg(test)]

@@ -296,18 +296,26 @@ fn finish(finished: Vec<FinishedRun>) {
         .get()
         .map_or(Ok(()), |Billing { market, .. }| record_authors(market, results()));
     let stored = earned.and_then(|()| match &core.store {
-        Some(store) if !new.is_empty() => store.insert_records(&new),
-        _ => Ok(()),
+        Some(store) if !new.is_empty() => store.insert_results(&new),
+        _ => Ok(Vec::new()),
     });
-    let stored =
-        stored.and_then(|()| results().try_for_each(|(tenant, it)| core.confirm(tenant, it)));
-    let stored = stored.map_err(Arc::new);
+    let stored = stored.and_then(|are_stored| {
+        results().try_for_each(|(tenant, it)| core.confirm(tenant, it))?;
+        Ok(are_stored.into_iter())
+    });
+    let mut stored = stored.map_err(Arc::new);
     drop(core);
     for ((reply, is_stored), result) in replies.into_iter().zip(signed) {
         let answer = RunAnswer { result, source: CacheSource::Run };
-        reply.send(match &stored {
-            Err(error) if !is_stored => Err(RunError::Store(StorageError::Shared(error.clone()))),
-            _ => Ok(answer),
+        reply.send(match &mut stored {
+            _ if is_stored => Ok(answer),
+            Err(error) => Err(RunError::Store(StorageError::Shared(error.clone()))),
+            Ok(are_stored) => match are_stored.next() {
+                Some(false) => {
+                    Err(RunError::SliceIdConflict(answer.result.proof.slice_id().clone()))
+                }
+                _ => Ok(answer),
+            },
         });
     }
 }

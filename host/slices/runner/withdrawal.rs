@@ -44,7 +44,6 @@ impl StoredResults {
                 core.withdraw(&tenant, suspects)?;
             }
         }
-        // A write that fails meanwhile ends a list early.
         store.check().map(|()| count)
     }
 

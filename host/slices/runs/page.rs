@@ -22,7 +22,7 @@ const PAGE_RUNS: usize = 100;
 const READ_MAX: usize = 1_000;
 
 /// Shortest prefix of a proof id. A shorter one would make prefixes of slice ids ambiguous.
-const PROOF_ID_DIGITS_MIN: usize = 8;
+pub const PROOF_ID_DIGITS_MIN: usize = 8;
 
 /// An entry, with its number in its source.
 struct ListEntry {

@@ -5,7 +5,7 @@
 
 use super::NewProof;
 use crate::job::OwnerName;
-use crate::proof::{Agreement, SliceProof};
+use crate::proof::{Agreement, Job, SliceProof};
 
 const MAGIC: &[u8; 8] = b"SLCNODE1";
 
@@ -69,6 +69,13 @@ impl ProofRecord {
             member_proof: Some(of_members.proof.into()),
             agreement: of_members.agreement,
         })
+    }
+
+    /// Returns whether a result of `job` may replace this one. The result of a member frees its id
+    /// when it is withdrawn, which the runner has checked before the run.
+    pub fn yields_to(&self, job: &Job) -> bool {
+        let own = self.proof.job();
+        own == job || own.is_same_in_another_world(job) || self.member_proof.is_some()
     }
 
     fn read_plain(bytes: &[u8]) -> Option<Self> {

@@ -1,4 +1,4 @@
-//! Tests of the store of proofs, with and without its table.
+//! Tests of the store of proofs.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,6 +8,7 @@ use crate::key::NodeKey;
 use crate::limits::{Limits, Usage};
 use crate::proof::{Blob, Claim, Job, Observed};
 use crate::sandbox::{Execution, Outcome, WorldSettings};
+use crate::storage::WriteBatch;
 
 /// Returns a proof of a run that failed.
 pub fn proof(id: &SliceId, input: &[u8]) -> SliceProof {
@@ -40,98 +41,199 @@ pub fn proof(id: &SliceId, input: &[u8]) -> SliceProof {
     .unwrap()
 }
 
-/// Returns proofs with the names 0, 1, and so on.
-fn proofs(count: usize) -> Vec<SliceProof> {
-    (0..count).map(|number| proof(&number.to_string().parse().unwrap(), b"")).collect()
+fn open(path: &Path, proofs_max: u64) -> ProofStore {
+    ProofStore::for_command(path, proofs_max, |moved| panic!("{moved:?}")).unwrap()
 }
 
-fn open(path: &Path) -> ProofStore {
-    ProofStore::for_command(path, 10_000, |moved| panic!("{moved:?}")).unwrap()
+fn count_keys(store: &ProofStore, prefix: u8) -> usize {
+    store.database.read(|tree| Ok(tree.starting_with(prefix..prefix + 1).count())).unwrap()
 }
 
-fn has(store: &ProofStore, proof: &SliceProof) -> bool {
-    store.proof(&Tenant::OWNER, proof.slice_id()).unwrap().as_ref() == Some(proof)
-}
-
-fn insert(store: &ProofStore, proofs: &[SliceProof]) {
-    let new = proofs
-        .iter()
-        .map(|proof| NewProof { log: b"a log", ..NewProof::from((&Tenant::OWNER, proof)) });
-    store.insert(&new.collect::<Vec<_>>()).unwrap();
+/// Returns the newest proofs of a tenant, at most `max`.
+fn newest(store: &ProofStore, tenant: &Tenant, max: usize) -> Vec<SliceProof> {
+    store.newest(tenant, u64::MAX).take(max).map(|proof| proof.unwrap().1).collect()
 }
 
 #[test]
-fn short_commands_store_and_find_proofs_without_the_table() {
+fn the_first_of_two_processes_keeps_an_id() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, proofs) = (directory.path().join("proofs"), proofs(3));
-    assert_eq!(open(&path).newest(&Tenant::OWNER, u64::MAX).count(), 0);
-    insert(&open(&path), &proofs[..1]);
-    insert(&open(&path), &proofs[1..2]);
-    let store = open(&path);
-    assert!(has(&store, &proofs[0]) && has(&store, &proofs[1]) && !has(&store, &proofs[2]));
-    assert_eq!(store.log(&Tenant::OWNER, &proofs[1]).unwrap(), b"a log");
-    assert!(!path.exists());
-    // A list of all proofs needs the table, which takes the others.
-    let newest = store.newest(&Tenant::OWNER, u64::MAX).map(|proof| proof.unwrap().1);
-    assert_eq!(newest.collect::<Vec<_>>(), [proofs[1].clone(), proofs[0].clone()]);
-    assert_eq!(store.log(&Tenant::OWNER, &proofs[1]).unwrap(), b"a log");
-    assert!(path.exists() && !path.with_extension("recent").exists());
+    let stores = [(); 2].map(|()| open(&directory.path().join("proofs"), 10));
+    let [first, other] = [b"a", b"b"].map(|input| proof(&"id".parse().unwrap(), input));
+    let new = [&first, &other].map(|proof| NewRecord::from((&Tenant::OWNER, proof)));
+    assert_eq!(stores[0].insert_results(&new[..1]).unwrap(), [true]);
+    assert_eq!(stores[1].insert_results(&new).unwrap(), [true, false]);
+    assert_eq!(newest(&stores[0], &Tenant::OWNER, 9), [first]);
+}
+
+/// A store that was written before tenants existed belongs to the owner.
+#[test]
+fn keys_of_the_owners_proofs_are_plain_ids() {
+    let (directory, id) = (tempfile::tempdir().unwrap(), "slice".parse::<SliceId>().unwrap());
+    let (path, former) = (directory.path().join("proofs"), proof(&id, b"former"));
+    let mut batch = WriteBatch::default();
+    batch.insert(b"pslice", [&0_u64.to_be_bytes()[..], &former.to_bytes()].concat());
+    batch.insert(b"s\0\0\0\0\0\0\0\0", b"slice");
+    batch.insert(b"c", 1_u64.to_be_bytes());
+    let database = Database::open(&path, ProofTable::FORMER).unwrap();
+    database.flush(database.apply(batch).unwrap()).unwrap();
+    drop(database);
+
+    let (store, token) = (open(&path, 2), "a".parse::<Tenant>().unwrap());
+    assert_eq!(store.count(&Tenant::OWNER).unwrap() as u64, 1);
+    assert_eq!(store.proof(&Tenant::OWNER, &id).unwrap().as_ref(), Some(&former));
+    assert_eq!(store.proof(&token, &id).unwrap(), None);
+    store.insert(&[(&token, &proof(&id, b"a token's"))]).unwrap();
+    assert_eq!(store.proof(&Tenant::OWNER, &id).unwrap(), Some(former), "each has its own");
+    store.insert(&[(&token, &proof(&"other".parse().unwrap(), b""))]).unwrap();
+    assert_eq!(
+        store.proof(&Tenant::OWNER, &id).unwrap(),
+        Some(proof(&id, b"former")),
+        "the token has most"
+    );
+    assert_eq!(store.proof(&token, &id).unwrap(), None);
 }
 
 #[test]
-fn new_proofs_need_no_table_that_others_have_filled() {
+fn a_batch_stores_the_same_as_single_inserts() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, proofs) = (directory.path().join("proofs"), proofs(302));
-    insert(&open(&path), &proofs[..300]);
-    assert!(path.exists(), "they were too many for the file");
-    let store = open(&path);
-    insert(&store, &proofs[300..301]);
-    assert!(!has(&store, &proofs[301]) && store.table.get().is_none());
-    assert!(has(&store, &proofs[299]) && store.table.get().is_some());
-    drop(store);
-    // To read a proof from the table leaves a list for the next command.
-    assert!(has(&open(&path), &proofs[0]));
-    assert!(open(&path).was_listed);
-    // The list of names must have the proof that the table has taken since.
-    let store = open(&path);
-    assert!(has(&store, &proofs[300]) && !has(&store, &proofs[301]));
+    let id = |number: usize| (number % 200).to_string().parse::<SliceId>().unwrap();
+    let proofs: Vec<SliceProof> =
+        (0..300).map(|number| proof(&id(number), &number.to_le_bytes())).collect();
+    let pairs: Vec<(&Tenant, &SliceProof)> =
+        proofs.iter().map(|proof| (&Tenant::OWNER, proof)).collect();
+    for max in [1, 3, 100, 199, 200, 5_000] {
+        let kept = |name: &str, at_once: usize| {
+            let path = directory.path().join(format!("{name}-{max}"));
+            let store = open(&path, max);
+            pairs.chunks(at_once).for_each(|batch| store.insert(batch).unwrap());
+            let recent = newest(&store, &Tenant::OWNER, usize::MAX);
+            (recent, store.count(&Tenant::OWNER).unwrap() as u64)
+        };
+        let (all, one_by_one) = (kept("all", proofs.len()), kept("one", 1));
+        assert_eq!(all.1, max.min(200));
+        assert!(all == one_by_one && all.0[0] == proofs[299], "of {max}");
+    }
+    let store = open(&directory.path().join("none"), 1);
+    store.insert::<NewProof<'_>>(&[]).unwrap();
 }
 
 #[test]
-fn damaged_files_beside_the_table_hide_no_other_proof() {
+fn recent_returns_the_newest_proofs_of_one_tenant() {
     let directory = tempfile::tempdir().unwrap();
-    let (path, proofs) = (directory.path().join("proofs"), proofs(303));
-    insert(&open(&path), &proofs[..300]);
-    insert(&open(&path), &proofs[300..302]);
-    for (ending, lost) in [("recent", Some(301)), ("names", None)] {
-        let file = path.with_extension(ending);
-        let mut bytes = std::fs::read(&file).unwrap();
-        *bytes.last_mut().unwrap() ^= 1;
-        std::fs::write(&file, bytes).unwrap();
-        let store = open(&path);
-        for (number, proof) in proofs.iter().enumerate() {
-            let is_there = number < 302 && lost != Some(number);
-            assert_eq!(has(&store, proof), is_there, "{ending}, {number}");
+    let store = open(&directory.path().join("proofs"), 10);
+    let (a, ab) = ("a".parse::<Tenant>().unwrap(), "ab".parse::<Tenant>().unwrap());
+    let recent = |tenant: &Tenant, max: usize| -> Vec<String> {
+        newest(&store, tenant, max).iter().map(|proof| proof.slice_id().to_string()).collect()
+    };
+    for (tenant, id) in
+        [(&a, "1"), (&Tenant::OWNER, "2"), (&ab, "3"), (&a, "4"), (&Tenant::OWNER, "a"), (&a, "1")]
+    {
+        store.insert(&[(tenant, &proof(&id.parse().unwrap(), b""))]).unwrap();
+    }
+    assert_eq!(recent(&a, 10), ["1", "4"], "a proof that is inserted again is the newest");
+    assert_eq!(recent(&ab, 10), ["3"]);
+    assert_eq!(recent(&Tenant::OWNER, 10), ["a", "2"]);
+    assert_eq!((recent(&a, 1), recent(&a, 0)), (vec!["1".to_owned()], vec![]));
+}
+
+/// Store in the format from before eviction by tenant: one sequence of numbers for all tenants,
+/// and a count that is no longer used.
+#[test]
+fn a_flood_evicts_only_its_tenants_proofs() {
+    let directory = tempfile::tempdir().unwrap();
+    let (path, flood) = (directory.path().join("proofs"), "flood".parse::<Tenant>().unwrap());
+    let id = |number: usize| number.to_string().parse::<SliceId>().unwrap();
+    let tenants = [Tenant::OWNER, "a".parse().unwrap(), "b".parse().unwrap()];
+    {
+        let store = open(&path, 40);
+        let modest: Vec<_> = tenants
+            .iter()
+            .flat_map(|tenant| (0..10).map(move |number| (tenant, proof(&id(number), b""))))
+            .collect();
+        store
+            .insert(&modest.iter().map(|(tenant, proof)| (*tenant, proof)).collect::<Vec<_>>())
+            .unwrap();
+    }
+    for at_once in [1, 7, 300] {
+        let store = open(&path, 40);
+        let proofs: Vec<_> = (0..300).map(|number| proof(&id(number), b"")).collect();
+        let pairs: Vec<_> = proofs.iter().map(|proof| (&flood, proof)).collect();
+        pairs.chunks(at_once).for_each(|batch| store.insert(batch).unwrap());
+        for tenant in &tenants {
+            assert_eq!(newest(&store, tenant, 100).len(), 10, "{tenant:?}, {at_once} at once");
         }
-        drop(store);
-        insert(&open(&path), &proofs[301..302]);
+        let kept = newest(&store, &flood, 100);
+        assert_eq!((kept.len(), kept[0] == proofs[299], kept[9] == proofs[290]), (10, true, true));
     }
 }
 
 #[test]
-fn proofs_of_programs_without_lists_are_found() {
-    let directory = tempfile::tempdir().unwrap();
-    let (path, proofs) = (directory.path().join("proofs"), proofs(301));
-    insert(&open(&path), &proofs[..300]);
-    let list = path.with_extension("names");
-    let written = std::fs::read(&list).unwrap();
-    insert_into_table(&path, &proofs[300..]);
-    std::fs::write(&list, written).unwrap();
-    assert!(has(&open(&path), &proofs[300]));
+fn a_lost_record_costs_one_proof_and_leaves_nothing_of_it() {
+    let proofs = ["a", "b", "c", "new"].map(|id| proof(&id.parse().unwrap(), b""));
+    let mut counts = HashSet::new();
+    for at in (0..).step_by(45) {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("proofs");
+        let store = open(&path, 10);
+        for proof in &proofs[..3] {
+            store.insert(&[NewProof { log: b"secret", ..(&Tenant::OWNER, proof).into() }]).unwrap();
+        }
+        store.database.purge().unwrap();
+        drop(store);
+        let mut log = std::fs::read(path.join("log-2")).unwrap();
+        let Some(byte) = log.get_mut(at) else { break };
+        *byte ^= 1;
+        std::fs::write(path.join("log-2"), log).unwrap();
+        std::fs::remove_dir_all(path.join("index")).unwrap();
+
+        let store = open(&path, 10);
+        store.insert(&[(&Tenant::OWNER, &proofs[3])]).unwrap();
+        assert_eq!(store.log(&Tenant::OWNER, &proofs[3]).unwrap(), b"", "byte {at}");
+        let count = count_keys(&store, keys::PROOF);
+        assert_eq!(
+            (newest(&store, &Tenant::OWNER, 9).len(), count_keys(&store, NAME)),
+            (count, count)
+        );
+        counts.insert(count);
+    }
+    assert_eq!(counts, [3, 4].into());
 }
 
-/// Stores proofs as programs do that know the table alone.
-fn insert_into_table(path: &Path, proofs: &[SliceProof]) {
-    let (table, _) = ProofTable::open(path, 10_000).unwrap();
-    table.insert(&proofs.iter().map(|proof| (&Tenant::OWNER, proof)).collect::<Vec<_>>()).unwrap();
+#[test]
+fn a_log_is_stored_and_evicted_with_its_proof() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("proofs");
+    let proofs = ["a", "b", "c", "d"].map(|id| proof(&id.parse().unwrap(), b""));
+    let token: Tenant = "token".parse().unwrap();
+    let insert = |store: &ProofStore, tenant: &Tenant, proof: &SliceProof, log: &[u8]| {
+        let new = NewProof { log, ..NewProof::from((tenant, proof)) };
+        store.insert(&[new]).unwrap();
+    };
+    let log = |store: &ProofStore, tenant: &Tenant, at: usize| {
+        store.log(tenant, &proofs[at]).unwrap().len()
+    };
+    let keys = |store: &ProofStore| [keys::LOG_LENGTH, LOG].map(|prefix| count_keys(store, prefix));
+    let mut store = open(&path, 3);
+    insert(&store, &Tenant::OWNER, &proofs[0], &[b'x'; 2_000]);
+    insert(&store, &Tenant::OWNER, &proofs[0], b"a shorter log replaces it");
+    insert(&store, &token, &proofs[1], &[b'y'; 1_000]);
+    assert_eq!(keys(&store), [2, 2]);
+    store.logs_bytes_max = 1_500;
+    insert(&store, &token, &proofs[2], &[b'z'; 1_000]);
+    let lengths = |store: &ProofStore| {
+        [log(store, &Tenant::OWNER, 0), log(store, &token, 1), log(store, &token, 2)]
+    };
+    assert_eq!(lengths(&store), [25, 0, 1_000], "the tenant with most loses its oldest log");
+    assert!(store.proof(&token, proofs[1].slice_id()).unwrap().is_some(), "its proof stays");
+    // A compacted log has its records in another order.
+    store.database.purge().unwrap();
+    std::fs::remove_dir_all(path.join("index")).unwrap();
+    let store = open(&path, 3);
+    let totals = store.database.read(|tree| usage::LOGS.totals(tree)).unwrap();
+    assert_eq!(totals, [(vec![], 25), (b"token".to_vec(), 1_000)]);
+    assert_eq!(lengths(&store), [25, 0, 1_000]);
+    insert(&store, &token, &proofs[3], b"");
+    insert(&store, &token, &proofs[1], b"");
+    assert_eq!(lengths(&store), [25, 0, 0], "the proof was evicted");
+    assert_eq!(keys(&store), [1, 1]);
 }

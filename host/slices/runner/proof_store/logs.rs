@@ -2,16 +2,8 @@
 //! nobody can check it.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 
-use super::{number, numbered_key as key};
 use crate::sandbox::Outcome;
-use crate::storage::{Database, StorageError, WriteBatch};
-
-/// `l` + u64 sequence number of the proof -> u64 length of its log.
-pub const LENGTH_PREFIX: u8 = b'l';
-/// `t` + u64 sequence number -> the log.
-pub const TEXT_PREFIX: u8 = b't';
 
 /// Longest stored log of a guest that did not end as `done`. Proofs of all tokens are written
 /// together, so a longer one would delay those of others.
@@ -33,32 +25,6 @@ pub fn stored_part(outcome: Outcome, log: &[u8]) -> Cow<'_, [u8]> {
     let note = format!("(of {} bytes of this log, the node has kept the last)\n", log.len());
     let end = &log[log.len() + note.len() - bytes_max..];
     [note.as_bytes(), end].concat().into()
-}
-
-pub fn insert(batch: &mut WriteBatch, sequence: u64, log: &[u8]) {
-    if !log.is_empty() {
-        batch.insert(key(LENGTH_PREFIX, sequence), (log.len() as u64).to_be_bytes());
-        batch.insert(key(TEXT_PREFIX, sequence), log);
-    }
-}
-
-/// Removes a log of `bytes` bytes.
-pub fn remove(batch: &mut WriteBatch, sequence: u64, bytes: u64) {
-    if bytes > 0 {
-        batch.remove(key(LENGTH_PREFIX, sequence));
-        batch.remove(key(TEXT_PREFIX, sequence));
-    }
-}
-
-/// Returns the log of a proof; an empty one if none is stored, or if it was evicted meanwhile.
-pub fn read(database: &Database, sequence: u64) -> Result<Vec<u8>, StorageError> {
-    Ok(database.get(&key(TEXT_PREFIX, sequence))?.unwrap_or_default().to_vec())
-}
-
-/// Reads the length of each log, by the sequence number of its proof.
-pub fn lengths(database: &Database) -> Result<HashMap<u64, u64>, StorageError> {
-    let pairs = database.prefixed(&[LENGTH_PREFIX]);
-    pairs.map(|pair| pair.map(|(key, length)| (number(&key[1..]), number(&length)))).collect()
 }
 
 #[cfg(test)]
