@@ -24,6 +24,7 @@ pub mod tree;
 /// Options of a job.
 pub mod job_inputs;
 /// Files that a command creates.
+mod used_files;
 mod new_files;
 mod progress;
 mod summary;

@@ -1,66 +1,111 @@
 //! The files that commands have written for their user, by digest. A command may replace these:
 //! any other file was made by somebody else.
 
-use std::collections::HashSet;
-use std::fs::OpenOptions;
+use std::cell::RefCell;
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use compute_base::digest::Digest;
-use compute_base::private_file;
+use compute_base::storage::if_exists;
+use compute_base::{pause, private_file};
 
 /// Length of a line: a digest in hexadecimal digits, and the line's end.
 const LINE_BYTES: usize = 65;
 
-/// Most files that are known. Above that, the older half is forgotten.
-const FILES_MAX: usize = 2_000_000;
+/// Longest list, so that two million files are known. Above that, its older half is forgotten.
+const LIST_BYTES_MAX: u64 = 8_192 * LINE_BYTES as u64;
 
-/// A text file with a digest on each line, the newest last.
+/// Text files with a digest on each line, the newest last. There is a list for each first byte of a
+/// digest, so that a lookup reads little.
 #[derive(Clone, Debug)]
 pub struct MadeFiles {
-    path: PathBuf,
+    directory: PathBuf,
+    /// The one list of releases up to 0.6.0, until the first lookup.
+    former: PathBuf,
+    /// The digests that this command has read.
+    known: RefCell<HashSet<Digest>>,
 }
 
 impl MadeFiles {
     /// Creates a handle. Reads nothing yet.
     pub fn in_state(state: &Path) -> Self {
-        Self { path: state.join("made") }
+        let directory = state.join("made-files");
+        Self { directory, former: state.join("made"), known: RefCell::default() }
     }
 
     /// Adds a file that is about to be written.
     pub fn add(&self, digest: &Digest) -> io::Result<()> {
-        let options = &mut OpenOptions::new();
-        let mut file = private_file::open(&self.path, options.append(true).create(true))?;
-        file.write_all(format!("{digest}\n").as_bytes())?;
-        if file.metadata()?.len() > (FILES_MAX * LINE_BYTES) as u64 {
-            let lines = self.bytes()?;
-            private_file::replace(&self.path, &lines[lines.len() / LINE_BYTES / 2 * LINE_BYTES..])?;
-        }
-        Ok(())
+        self.append(&self.list_of(digest), &format!("{digest}\n"))
     }
 
-    /// Returns all of them. A damaged line counts as none, and so does a file that cannot be read.
-    pub fn read(&self) -> HashSet<Digest> {
-        let bytes = self.bytes().unwrap_or_default();
-        String::from_utf8_lossy(&bytes).lines().filter_map(|line| line.parse().ok()).collect()
+    /// A damaged line counts as no file, and so does a list that cannot be read.
+    pub fn contains(&self, digest: &Digest) -> bool {
+        let mut known = self.known.borrow_mut();
+        // Another command may have added the digest since its list was read.
+        if !known.contains(digest) {
+            // After a failure, the next lookup tries again.
+            let _ = self.split_former();
+            let list = private_file::read(&self.list_of(digest), 2 * LIST_BYTES_MAX);
+            known.extend(digests_in(&list.unwrap_or_default()));
+        }
+        known.contains(digest)
     }
 
     /// Creates the list from the outputs in the proofs of an earlier release, which kept no list.
     pub fn create(&self, proved: impl Iterator<Item = Digest>) -> io::Result<()> {
-        if self.path.exists() {
+        if self.former.exists() || self.directory.exists() {
             return Ok(());
         }
         let lines: String = proved.map(|digest| format!("{digest}\n")).collect();
-        match private_file::create(&self.path, lines.as_bytes()) {
-            // A command beside the running node was first.
+        if !lines.is_empty() {
+            private_file::replace(&self.former, lines.as_bytes())?;
+        }
+        self.create_directory()
+    }
+
+    fn split_former(&self) -> io::Result<()> {
+        let former = private_file::read(&self.former, 2 * 256 * LIST_BYTES_MAX);
+        let Some(former) = if_exists(former)? else { return Ok(()) };
+        let mut lists = HashMap::<PathBuf, String>::new();
+        for digest in digests_in(&former) {
+            *lists.entry(self.list_of(&digest)).or_default() += &format!("{digest}\n");
+        }
+        self.create_directory()?;
+        lists.iter().try_for_each(|(list, lines)| self.append(list, lines))?;
+        private_file::sync_file_system(&self.directory)?;
+        fs::remove_file(&self.former)
+    }
+
+    fn append(&self, list: &Path, lines: &str) -> io::Result<()> {
+        pause::wait_for_backup();
+        let open = || private_file::open(list, OpenOptions::new().append(true).create(true));
+        let mut file = open().or_else(|_| self.create_directory().and_then(|()| open()))?;
+        file.write_all(lines.as_bytes())?;
+        if file.metadata()?.len() > LIST_BYTES_MAX {
+            let lines = private_file::read(list, u32::MAX.into())?;
+            private_file::replace(list, &lines[lines.len() / LINE_BYTES / 2 * LINE_BYTES..])?;
+        }
+        Ok(())
+    }
+
+    /// Fails without a state directory, because a command that only writes a file creates no node.
+    fn create_directory(&self) -> io::Result<()> {
+        match DirBuilder::new().mode(0o700).create(&self.directory) {
             Err(error) if error.kind() != io::ErrorKind::AlreadyExists => Err(error),
             _ => Ok(()),
         }
     }
 
-    fn bytes(&self) -> io::Result<Vec<u8>> {
-        private_file::read(&self.path, 2 * (FILES_MAX * LINE_BYTES) as u64)
+    fn list_of(&self, digest: &Digest) -> PathBuf {
+        self.directory.join(format!("{:02x}", digest.as_bytes()[0]))
     }
+}
+
+fn digests_in(list: &[u8]) -> impl Iterator<Item = Digest> {
+    list.split(|byte| *byte == b'\n').filter_map(|line| str::from_utf8(line).ok()?.parse().ok())
 }
 
 #[cfg(test)]
@@ -71,11 +116,14 @@ mod tests {
     fn the_list_begins_with_what_was_proved() {
         let directory = tempfile::tempdir().unwrap();
         let made = MadeFiles::in_state(directory.path());
-        let [proved, written, never] = [b"a", b"b", b"c"].map(|bytes| Digest::of(bytes));
-        assert!(made.read().is_empty());
+        let digests @ [proved, written, never] = [b"a", b"b", b"c"].map(|bytes| Digest::of(bytes));
+        assert!(!made.contains(&written));
         made.create([proved].into_iter()).unwrap();
-        made.add(&written).unwrap();
-        made.create([never].into_iter()).unwrap();
-        assert_eq!(made.read(), HashSet::from([proved, written]));
+        MadeFiles::in_state(directory.path()).add(&written).unwrap();
+        for made in [made, MadeFiles::in_state(directory.path())] {
+            made.create([never].into_iter()).unwrap();
+            assert_eq!(digests.map(|digest| made.contains(&digest)), [true, true, false]);
+            assert!(!made.former.exists());
+        }
     }
 }

@@ -1,25 +1,20 @@
 //! The files that commands write for their user. None of them replaces a file that the command has
 //! read or written, or that no command of this node has made. If the user names the file
 //! itself, [`NewFiles::replace_only`] decides by its kind instead.
-//!
-//! Several paths can lead to one file: by links, by a directory that is mounted twice, and on a
-//! drive where case does not matter (FAT, exFAT, NTFS). So a file in use is recognised by device
-//! and inode, and on such a drive also by its name, because it may have an inode for each spelling.
 
-use std::cell::{OnceCell, RefCell};
-use std::collections::HashSet;
-use std::ffi::OsStr;
-use std::fs::{self, DirBuilder, File, Metadata, OpenOptions, Permissions};
+use std::cell::RefCell;
+use std::fs::{self, DirBuilder, File, FileType, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 use tempfile::{NamedTempFile, TempDir};
 
-use super::files;
 use super::tree::{self, UNSET_S};
 use crate::made_files::MadeFiles;
+use crate::used_files::{UsedFiles, directory_of};
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_base::private_file;
@@ -45,8 +40,6 @@ struct ReplacedKind {
 pub struct NewFiles {
     used: RefCell<UsedFiles>,
     made: MadeFiles,
-    /// The files in `made`, which are read when a file is in the way.
-    known: OnceCell<HashSet<Digest>>,
     kind: Option<ReplacedKind>,
     /// Remedy if a file is in the way.
     remedy: &'static str,
@@ -90,7 +83,6 @@ impl NewFiles {
         Self {
             used: RefCell::new(used),
             made,
-            known: OnceCell::new(),
             kind: None,
             remedy,
             time_s: UNSET_S,
@@ -139,6 +131,16 @@ impl NewFiles {
 
     /// Writes a file or a directory, so that no reader sees a part of it.
     pub fn put(&self, path: &Path, content: NewContent<'_>) -> anyhow::Result<()> {
+        match self.put_once(path, content) {
+            // Another command has written the path since this one found it free.
+            Err(error) if error.downcast_ref().is_some_and(is_occupied) => {
+                self.put_once(path, content)
+            }
+            written => written,
+        }
+    }
+
+    fn put_once(&self, path: &Path, content: NewContent<'_>) -> anyhow::Result<()> {
         let context = || format!("cannot write `{}`", path.display());
         let bytes = match content {
             NewContent::File(bytes) | NewContent::Tree(bytes) => bytes,
@@ -152,17 +154,53 @@ impl NewFiles {
             Occupant::Nothing => None,
             Occupant::Former(metadata) => Some(metadata),
         };
+        let digest = Digest::of(bytes);
         // If this fails, a later command does not replace the file.
-        let _ = self.made.add(&Digest::of(bytes));
+        let _ = self.made.add(&digest);
         let written = match content {
             NewContent::File(_) => {
                 write_file(path, bytes, former.as_ref(), self.mode_max).map_err(Into::into)
             }
+            NewContent::Tree(_) if former.is_none() => tree::unpack_new(bytes, path),
+            // A replacement would hide the tree for a moment from a command with the same result.
+            NewContent::Tree(_) if path.is_dir() && self.keep(path, &digest) => Ok(()),
             NewContent::Tree(_) => tree::unpack(bytes, path),
         };
         written.with_context(context)?;
         self.used.borrow_mut().add(path);
         Ok(())
+    }
+
+    /// Returns the digest of a regular file or a directory that may be an earlier result.
+    pub fn digest_of_earlier(&self, path: &Path) -> Option<Digest> {
+        self.earlier(path).map(|(digest, _)| digest)
+    }
+
+    /// Takes the file or directory at `path` for a new one if it has this digest, and returns
+    /// whether it did. It gets the current time, as `make` expects of a target.
+    pub fn keep(&self, path: &Path, digest: &Digest) -> bool {
+        let is_kept = self.earlier(path).is_some_and(|(found, there)| {
+            // A new time would also reach the file's other names.
+            let is_alone = there.is_dir() || there.nlink() == 1;
+            let is_narrow = there.mode() & 0o777 & !self.mode_max == 0;
+            found == *digest && is_alone && is_narrow && touch(path, there.file_type()).is_ok()
+        });
+        if is_kept {
+            if !self.made.contains(digest) {
+                // If this fails, a later command does not replace the file.
+                let _ = self.made.add(digest);
+            }
+            self.used.borrow_mut().add(path);
+        }
+        is_kept
+    }
+
+    fn earlier(&self, path: &Path) -> Option<(Digest, Metadata)> {
+        let there = path.symlink_metadata().ok()?;
+        if !(there.is_file() || there.is_dir()) || self.uses(path) {
+            return None;
+        }
+        Some((self.digest_at(path, &there).ok()?, there))
     }
 
     /// Fails if [`NewFiles::write`] would not replace what is at `path`.
@@ -194,7 +232,10 @@ impl NewFiles {
         // If this fails, a later command does not replace the file.
         let _ = self.made.add(digest);
         match occupant {
-            Occupant::Nothing => private_file::persist_new(file, path),
+            Occupant::Nothing => private_file::persist_new(file, path).or_else(|error| {
+                // Another command may have written the same file meanwhile.
+                if self.keep(path, digest) { Ok(()) } else { Err(error) }
+            }),
             _ => replace(file, path, self.mode_max),
         }
         .with_context(context)?;
@@ -264,6 +305,14 @@ impl NewFiles {
         self.occupant(path, None).with_context(context)
     }
 
+    fn digest_at(&self, path: &Path, there: &Metadata) -> io::Result<Digest> {
+        if there.is_dir() {
+            tree::digest_of_output(vec![(Vec::new(), path.to_owned())], self.time_s, |_| false)
+        } else {
+            digest_of(&mut File::open(path)?)
+        }
+    }
+
     /// Finds out what is at `path`. It is an error if `new` may not replace it.
     fn occupant(&self, path: &Path, new: Option<NewContent<'_>>) -> anyhow::Result<Occupant> {
         let there = match fs::symlink_metadata(path) {
@@ -275,13 +324,9 @@ impl NewFiles {
             return Ok(Occupant::Stream);
         }
         ensure!(!self.uses(path), "this command reads or has written that very file; {remedy}");
-        let found = if is_directory {
-            tree::digest_of_output(vec![(Vec::new(), path.to_owned())], self.time_s, |_| false)
-        } else {
-            File::open(path).and_then(|mut file| digest_of(&mut file))
-        };
+        let found = self.digest_at(path, &there);
         let found = found.with_context(|| format!("another file is there; {remedy}"))?;
-        let is_known = || self.known.get_or_init(|| self.made.read()).contains(&found);
+        let is_known = || self.made.contains(&found);
         let is_same =
             matches!(new, Some(NewContent::File(new)) if !is_directory && found == Digest::of(new));
         if let Some(ReplacedKind { name, includes }) = &self.kind {
@@ -303,6 +348,23 @@ impl NewFiles {
     }
 }
 
+fn is_occupied(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::AlreadyExists | io::ErrorKind::DirectoryNotEmpty)
+}
+
+/// Gives a file, or a directory and all in it, the current time.
+fn touch(path: &Path, kind: FileType) -> io::Result<()> {
+    if kind.is_dir() {
+        for entry in path.read_dir()? {
+            let entry = entry?;
+            touch(&entry.path(), entry.file_type()?)?;
+        }
+    }
+    let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
+    let times = Timestamps { last_access: now, last_modification: now };
+    Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+}
+
 /// Returns whether the path leads to a device, to a pipe, or to an open file as `/dev/stdout` does.
 fn is_stream(path: &Path) -> bool {
     let is_in_proc = |path: io::Result<PathBuf>| path.is_ok_and(|path| path.starts_with("/proc"));
@@ -316,59 +378,6 @@ fn is_same_claim(path: &Path, new: &[u8]) -> bool {
     let there = private_file::read_shared(path, JSON_BYTES_MAX as u64);
     let there = there.ok().and_then(|bytes| SliceProof::read(&bytes).ok());
     there.is_some_and(|there| there.claim_digest() == new.claim_digest())
-}
-
-/// Files that a command has read or written.
-struct UsedFiles {
-    is_case_sensitive: fn(&Path) -> bool,
-    /// Device and inode.
-    ids: HashSet<[u64; 2]>,
-    /// The directory of each, and its case-folded name.
-    names: HashSet<([u64; 2], String)>,
-}
-
-impl Default for UsedFiles {
-    fn default() -> Self {
-        let is_case_sensitive = |path: &Path| files::is_case_sensitive(path).unwrap_or(true);
-        Self { is_case_sensitive, ids: HashSet::new(), names: HashSet::new() }
-    }
-}
-
-impl UsedFiles {
-    fn add(&mut self, path: &Path) {
-        self.ids.extend(id_of(path));
-        self.names.extend(Self::name_of(path));
-    }
-
-    /// Protects a file from the replacement of an output directory that contains it.
-    fn add_directories_above(&mut self, path: &Path) {
-        let Ok(path) = path.canonicalize() else { return };
-        for id in path.ancestors().skip(1).filter_map(id_of) {
-            if !self.ids.insert(id) {
-                break;
-            }
-        }
-    }
-
-    fn has(&self, path: &Path) -> bool {
-        let Some(id) = id_of(path) else { return false };
-        self.ids.contains(&id)
-            || Self::name_of(path).is_some_and(|name| self.names.contains(&name))
-                && !(self.is_case_sensitive)(directory_of(path))
-    }
-
-    fn name_of(path: &Path) -> Option<([u64; 2], String)> {
-        let name = path.file_name().and_then(OsStr::to_str)?;
-        Some((id_of(directory_of(path))?, files::fold_case(name)))
-    }
-}
-
-fn id_of(path: &Path) -> Option<[u64; 2]> {
-    path.metadata().ok().map(|metadata| [metadata.dev(), metadata.ino()])
-}
-
-fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 /// Returns the builder for unfinished files.
@@ -413,33 +422,4 @@ fn replace(file: NamedTempFile, path: &Path, mode_max: u32) -> io::Result<()> {
     }
     file.persist(path)?;
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use std::os::unix::fs::symlink;
-
-    use super::*;
-
-    #[test]
-    fn a_file_in_use_is_known_by_each_of_its_names() {
-        let top = tempfile::tempdir().unwrap();
-        let [photo, linked, other] = ["A.JPG", "b.jpg", "c.jpg"].map(|name| top.path().join(name));
-        for path in [&photo, &other] {
-            fs::write(path, path.as_os_str().as_encoded_bytes()).unwrap();
-        }
-        // Another photograph, or the same one where case does not matter.
-        fs::write(top.path().join("a.jpg"), "").unwrap();
-        fs::hard_link(&photo, &linked).unwrap();
-        symlink(top.path(), top.path().join("again")).unwrap();
-        let mut used = UsedFiles::default();
-        used.add(&photo);
-        for name in ["b.jpg", "again/A.JPG", "again/b.jpg"] {
-            assert!(used.has(&top.path().join(name)), "{name}");
-        }
-        assert!(!used.has(&other) && !used.has(&top.path().join("a.jpg")));
-        // A drive of a camera, whose driver has an inode for each spelling.
-        used.is_case_sensitive = |_| false;
-        assert!(used.has(&top.path().join("a.jpg")) && !used.has(&other));
-    }
 }

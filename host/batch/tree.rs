@@ -220,16 +220,28 @@ impl io::Write for HashWriter {
 /// Replaces the directory `to` by the tree in `archive`, which may be hostile. Nothing outside of
 /// `to` is written: it is new, and gets no links.
 pub fn unpack(archive: &[u8], to: &Path) -> anyhow::Result<()> {
+    let (new, tree) = unpack_beside(archive, to)?;
+    match fs::rename(to, new.path().join("old")) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(fs::rename(tree, to)?),
+    }
+}
+
+/// Unpacks like [`unpack`], but fails if `to` has any content.
+pub fn unpack_new(archive: &[u8], to: &Path) -> anyhow::Result<()> {
+    let (_new, tree) = unpack_beside(archive, to)?;
+    Ok(fs::rename(tree, to)?)
+}
+
+/// Returns a temporary directory beside `to`, and the unpacked tree in it.
+fn unpack_beside(archive: &[u8], to: &Path) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
     let above = to.parent().filter(|above| !above.as_os_str().is_empty());
     let new =
         tempfile::Builder::new().prefix(".node-").tempdir_in(above.unwrap_or(Path::new(".")))?;
     let tree = new.path().join("new");
     fs::create_dir(&tree)?;
     read_archive(archive, |entry| create(archive, entry, &tree))?;
-    match fs::rename(to, new.path().join("old")) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(fs::rename(tree, to)?),
-    }
+    Ok((new, tree))
 }
 
 fn create(archive: &[u8], entry: ArchiveEntry, tree: &Path) -> anyhow::Result<()> {
