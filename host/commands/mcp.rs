@@ -1,6 +1,6 @@
 //! `node mcp`.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ use compute_agents::{
     ComponentTool, FileRules, LeakWatch, PythonSession, PythonTool, Runtimes, SessionDirectories,
     StepPlace, ToolServer, python_data,
 };
-use compute_base::{private_file, program};
+use compute_base::{file_lock, program};
 use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
 use compute_sandbox::THIS_PROGRAM;
@@ -129,8 +129,7 @@ struct NodeKeeper {
 /// Opens the file on which each user of such a node holds a shared lock. The node ends when it gets
 /// the exclusive one.
 pub fn users_lock(state: &Path) -> io::Result<File> {
-    let mut options = OpenOptions::new();
-    private_file::open(&state.join("users.lock"), options.write(true).create(true).truncate(false))
+    file_lock::open(&state.join("users.lock"))
 }
 
 impl NodeKeeper {

@@ -21,6 +21,7 @@ use crate::digest::Digest;
 use crate::manifest::{ContentExtent, EntryChange, FolderItem, FolderSum, encoded};
 use crate::stamp::WriteStamp;
 use crate::storage::{Database, DatabaseFiles, FormerLayout, StorageError, WriteBatch, warn};
+use compute_base::{file_lock, private_file};
 
 const HEAD: &[u8] = b"h";
 
@@ -31,6 +32,7 @@ pub struct FolderCatalog {
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Content that has lost a path. A later path of the same scan may have it again.
     released: Vec<Digest>,
+    _lock: std::fs::File,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -62,8 +64,14 @@ pub struct ContentRecord {
 }
 
 impl FolderCatalog {
-    /// Opens or creates a catalog, and replaces a damaged one. Only one process can have it open.
+    /// Opens or creates a catalog, and replaces a damaged one. Waits while another process has it
+    /// open.
     pub fn open(path: &Path) -> anyhow::Result<Self> {
+        path.parent()
+            .map(private_file::make_directory)
+            .transpose()
+            .map_err(StorageError::at(path))?;
+        let lock = file_lock::hold(&path.with_extension("lock")).map_err(StorageError::at(path))?;
         let open = || Database::open(path, FormerLayout::default());
         let database = match open().and_then(|it| Ok(it.loss()?.is_none().then_some(it))) {
             Ok(Some(database)) => database,
@@ -75,7 +83,7 @@ impl FolderCatalog {
             Err(error) => return Err(error.into()),
         };
         let head = decoded(database.get(HEAD)?.as_deref())?.unwrap_or_default();
-        Ok(Self { database, head, changes: BTreeMap::new(), released: Vec::new() })
+        Ok(Self { database, head, changes: BTreeMap::new(), released: Vec::new(), _lock: lock })
     }
 
     /// Returns the records in a directory as the last scan has left them. That of the folder itself

@@ -319,6 +319,11 @@ impl Modules {
             if let Some(program) = found.or_else(|| load(CodeTier::Baseline)) {
                 return Ok(program);
             }
+            // Another command may be compiling the module.
+            let _compiling = self.code.as_ref().and_then(|files| files.lock_compilation(&digest));
+            if let Some(program) = load(CodeTier::Optimised).or_else(|| load(CodeTier::Baseline)) {
+                return Ok(program);
+            }
             let (code, tier) = compile()?;
             self.store_and_load(digest, &code, tier, tenant)
         };

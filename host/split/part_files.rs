@@ -1,17 +1,19 @@
 //! Files of a job of many parts until it is finished: the slices of the parts that run, and the
 //! outputs of those that are done.
 
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufWriter, Read, Seek as _, SeekFrom, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 
 use super::recipe::Recipe;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
+use compute_base::file_lock;
 use compute_base::storage::{digest_of, if_exists};
 use compute_slices::runner::RunAnswer;
 
@@ -43,15 +45,18 @@ impl PartFiles {
         Ok(files)
     }
 
-    /// Locks the directory of a job, so that no other process writes its files.
-    pub fn lock(parent: &Path, job: &Digest) -> anyhow::Result<File> {
+    /// Waits until no other command writes the same result, and locks the directory of its job.
+    pub async fn lock(parent: &Path, job: &Digest) -> anyhow::Result<File> {
         let directory = Self::directory(parent, job);
-        let lock =
-            fs::create_dir_all(&directory).and_then(|()| File::create(directory.join("lock")));
-        let lock = lock.with_context(|| format!("cannot use `{}`", directory.display()))?;
-        let is_taken = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
-        ensure!(!is_taken, "another command is writing this result; wait for it");
-        Ok(lock)
+        let context = format!("cannot use `{}`", directory.display());
+        let lock = move || loop {
+            // The other command removes the directory when it is done.
+            if let Some(lock) = if_exists(lock_if_current(&directory))?.flatten() {
+                return io::Result::Ok(lock);
+            }
+            fs::create_dir_all(&directory)?;
+        };
+        blocking(lock).await?.context(context)
     }
 
     fn directory(parent: &Path, job: &Digest) -> PathBuf {
@@ -183,6 +188,14 @@ impl PartFiles {
     pub fn remove(&self) {
         let _ = fs::remove_dir_all(&self.directory);
     }
+}
+
+/// Returns `None` if another directory has taken the path during the wait.
+fn lock_if_current(directory: &Path) -> io::Result<Option<File>> {
+    let lock = File::open(directory)?;
+    // A file system without locks still takes results.
+    let _ = file_lock::wait_for(&lock, directory);
+    Ok((lock.metadata()?.ino() == directory.metadata()?.ino()).then_some(lock))
 }
 
 /// Returns the length of a file; 0 if there is none.

@@ -257,7 +257,7 @@ impl SplitCommand<'_> {
             None => ResultLayout::of_input(self.out, &job.name),
         };
         let id = Digest::of(layout.stem().strip_prefix(self.out)?.as_os_str().as_encoded_bytes());
-        let _lock = PartFiles::lock(self.out, &id)?;
+        let lock = PartFiles::lock(self.out, &id).await?;
         let (cut, finding) = self.try_cut(&job.cut, requests, samples).await?;
         self.describe(&cut, finding)?;
         let steps = &CommandSteps::new(
@@ -290,6 +290,7 @@ impl SplitCommand<'_> {
         }
         self.new_files.write(&layout.proof(), &proof.to_bytes()?)?;
         split.files.remove();
+        drop(lock);
 
         let (parts, known) = (proof.parts.len(), steps.known_parts());
         if self.args.batch.json {

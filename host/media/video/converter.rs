@@ -74,6 +74,7 @@ pub struct ConcatenatedVideo {
     /// The outputs of all segments, one after another.
     slice: File,
     files: PartFiles,
+    _lock: File,
 }
 
 /// The segments of one video.
@@ -119,6 +120,7 @@ impl VideoConverter {
         // 2. Transcode the segments in parallel.
         let directory = video.directory.to_owned();
         let conversion = Digest::of(&[&plan_bytes, video.name.as_bytes()].concat());
+        let _lock = PartFiles::lock(&directory, &conversion).await?;
         let files = blocking(move || PartFiles::open(&directory, &conversion)).await??;
         let driver = PartDriver {
             files: &files,
@@ -151,7 +153,7 @@ impl VideoConverter {
             recipe: None,
             rest: Vec::new(),
         };
-        Ok(ConcatenatedVideo { frames, notes, proofs, output, recipe, slice, files })
+        Ok(ConcatenatedVideo { frames, notes, proofs, output, recipe, slice, files, _lock })
     }
 
     /// Runs a step on a slice, or else on the video itself. If its output is `known_output`, the

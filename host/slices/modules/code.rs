@@ -24,11 +24,12 @@ use std::sync::OnceLock;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
+use tempfile::{NamedTempFile, TempPath};
 
 use self::users::CodeUsers;
 use super::code_files::{self, CONTENTS, COST, SEAL, SNAPSHOTS, TEMPORARY, VERIFIER, path_in};
 use crate::base::digest::MacVerifier;
-use crate::base::private_file;
+use crate::base::{file_lock, private_file};
 use crate::digest::{Digest, MacKey};
 use crate::job::Tenant;
 use crate::sandbox::isolation::SnapshotStore;
@@ -199,6 +200,14 @@ impl CompiledCode {
         let file = self.open_cost(name).ok()?;
         file.try_lock().ok()?;
         Some(file)
+    }
+
+    /// Waits until no other process compiles the first code of `module`. The others then wait until
+    /// the result is dropped, which also removes the lock's file.
+    pub(super) fn lock_compilation(&self, module: &Digest) -> Option<NamedTempFile> {
+        let path = self.directory.join(format!("{TEMPORARY}{module}"));
+        let lock = file_lock::hold(&path).ok()?;
+        Some(NamedTempFile::from_parts(lock, TempPath::try_from_path(path).ok()?))
     }
 
     /// Waits until no other process has a [claim](Self::claim) on the code under `name`.

@@ -105,6 +105,14 @@ impl ProofParts {
         self.keep_pinned(tenant, spec, job, || Err(io::ErrorKind::Unsupported.into()));
     }
 
+    /// Makes the texts of the owner's job the newest when its guest has ended. Pins do not reach
+    /// other commands, whose sweeps may have evicted the texts during a long run.
+    pub(crate) fn renew(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
+        for (digest, text) in texts_in(spec, job).filter(|_| *tenant == Tenant::OWNER) {
+            let _ = self.texts_of(tenant).jobs.write(digest, text);
+        }
+    }
+
     /// Keeps what the proof of a remote names.
     pub fn keep_bought(&self, spec: &JobSpec, job: &Job) {
         self.keep_module(job);
@@ -260,11 +268,14 @@ impl Folder {
         let mut files = Vec::new();
         for entry in fs::read_dir(&self.path).into_iter().flatten() {
             let entry = entry?;
-            files.push((entry.metadata()?.modified()?, entry.path()));
+            // Another process may rename or remove a file meanwhile.
+            if let Some(metadata) = if_exists(entry.metadata())? {
+                files.push((metadata.modified()?, entry.path()));
+            }
         }
         files.sort();
         let surplus = files.len().saturating_sub(self.files_max / 2);
-        files[..surplus].iter().try_for_each(|(_, path)| fs::remove_file(path))
+        files[..surplus].iter().try_for_each(|(_, path)| if_exists(fs::remove_file(path)).map(drop))
     }
 }
 

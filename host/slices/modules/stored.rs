@@ -31,6 +31,7 @@ use self::record::{ADDERS_MAX, NameRecord, RECORD_BYTES_MAX};
 pub use self::record::{ModuleRecord, tenant_of};
 pub use self::view::ModuleView;
 use super::names::{ModuleKey, ModuleName};
+use crate::base::file_lock;
 use crate::digest::Digest;
 use crate::job::{BuiltInModule, Tenant, built_in, built_in_named};
 use crate::storage::Reserve;
@@ -71,6 +72,8 @@ pub struct StoredModules {
     quota: Quota,
     reserve: Option<Reserve>,
     earlier: Option<EarlierWorkloads>,
+    /// The file that each change locks, if other processes change the modules too.
+    lock_file: Option<PathBuf>,
     /// `None` until first use, and after a failed write. Locked by each caller that changes the
     /// files.
     index: Mutex<Option<ModuleIndex>>,
@@ -87,7 +90,14 @@ impl StoredModules {
     /// Creates a handle for the modules in `directory`, which is created on first use. No other
     /// process may change it.
     pub const fn new(directory: PathBuf, quota: Quota) -> Self {
-        Self { directory, quota, reserve: None, earlier: None, index: Mutex::new(None) }
+        Self {
+            directory,
+            quota,
+            reserve: None,
+            earlier: None,
+            lock_file: None,
+            index: Mutex::new(None),
+        }
     }
 
     pub fn directory(&self) -> &Path {
@@ -97,6 +107,12 @@ impl StoredModules {
     /// Sets the disk reserve that added modules must leave free.
     pub fn with_reserve(self, reserve: Reserve) -> Self {
         Self { reserve: Some(reserve), ..self }
+    }
+
+    /// Lets several processes change the directory. Each change then reads the index again.
+    #[doc(hidden)]
+    pub fn shared(self) -> Self {
+        Self { lock_file: Some(self.directory.with_extension("lock")), ..self }
     }
 
     /// Stores `wasm` durably, without a name.
@@ -385,6 +401,8 @@ impl StoredModules {
         change: impl FnOnce(&mut ModuleIndex) -> Result<T, StoredError>,
     ) -> Result<T, StoredError> {
         let mut index = self.lock();
+        let lock = self.lock_file.as_deref().map(file_lock::hold).transpose();
+        let lock = lock.map_err(StoredError::at(&self.directory))?;
         let result = match &mut *index {
             Some(index) => change(index),
             none => {
@@ -398,7 +416,7 @@ impl StoredModules {
                 change(none.insert(self.scan()?))
             }
         };
-        if matches!(result, Err(StoredError::Io { .. })) {
+        if lock.is_some() || matches!(result, Err(StoredError::Io { .. })) {
             // The index must be read from the files again.
             *index = None;
         }

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use parking_lot::Mutex;
 
-use crate::base::private_file;
+use crate::base::{pause, private_file};
 use crate::digest::Digest;
 use crate::storage::{Reserve, if_exists};
 
@@ -81,7 +81,8 @@ impl JobTexts {
         Ok(pin)
     }
 
-    fn write(&self, digest: Digest, text: &[u8]) -> io::Result<()> {
+    pub fn write(&self, digest: Digest, text: &[u8]) -> io::Result<()> {
+        pause::wait_for_backup();
         let path = self.path.join(digest.to_string());
         let bytes = text.len() as u64;
         // A crash can leave a file without its bytes.
