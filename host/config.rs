@@ -107,6 +107,8 @@ pub struct ResultsConfig {
 #[serde(default, deny_unknown_fields)]
 pub struct Store {
     pub proofs_max: u64,
+    /// Limit of the cache of outputs; 0 turns it off.
+    pub outputs_bytes_max: u64,
     /// Free disk space that new work must leave.
     pub reserve_bytes: u64,
 }
@@ -161,7 +163,7 @@ impl Default for ResultsConfig {
 
 impl Default for Store {
     fn default() -> Self {
-        Self { proofs_max: 100_000, reserve_bytes: 64 << 20 }
+        Self { proofs_max: 100_000, outputs_bytes_max: 1 << 30, reserve_bytes: 64 << 20 }
     }
 }
 

@@ -261,6 +261,9 @@ impl LockedDataDir {
         };
         let runner = WorkloadRunner::new(sandbox, modules, signer.clone(), proofs, capacity)?;
         runner.set_keyring(directory.keyring());
+        if runner.store().is_some() {
+            runner.set_output_cache(directory.outputs(&config), reserve.clone());
+        }
         let handlers = Arc::new(HandlerStore::in_state(&directory.state()));
         let runtimes = Arc::new(Runtimes::in_state(&directory.state()));
         Ok(Node {

@@ -105,6 +105,7 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
         no_cache: false,
         policy: PolicyChoice::HERE,
         with_output: true,
+        preview_bytes: 0,
         with_compiling: true,
         with_warning: false,
         with_raw_output: true,

@@ -32,11 +32,13 @@ pub struct CacheArgs {
 
 #[derive(Subcommand)]
 enum CacheCommand {
-    /// Show the size of the compiled code of each module, and of the stores; the default
+    /// Show the size of the compiled code of each module, of the outputs and of the stores; the
+    /// default
     Size,
     /// Remove the code that no stored or built-in module uses, and code above the budget
     Prune,
-    /// Remove all compiled code, snapshots and fetched content, or the code of some modules
+    /// Remove all compiled code, outputs, snapshots and fetched content, or the code of some
+    /// modules
     Clean {
         /// A stored or built-in module
         #[arg(value_name = "NAME|DIGEST")]
@@ -52,8 +54,9 @@ Examples:
   node cache prune
   node cache clean python-data
 
-The budget is `modules.code_bytes_max` in the config. These commands are safe while a node runs.
-They remove only code that the node can compile again, and nothing that a proof needs.";
+The budgets are `modules.code_bytes_max` and `store.outputs_bytes_max` in the config. These commands
+are safe while a node runs. They remove only what the node can compute again, and nothing that a
+proof needs.";
 
 #[derive(Serialize)]
 struct ModuleCodeSize<'a> {
@@ -70,21 +73,31 @@ pub fn main(args: CacheArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let names = known_modules(&stored)?;
     let contents = CacheContents::open(&cache, &config.gate, names.keys().copied())
         .with_context(|| format!("cannot read `{}`", cache.display()))?;
+    let outputs = data_dir.outputs(&config);
+    let and_outputs = |code: RemovedCode, bytes: u64| RemovedCode {
+        freed_bytes: code.freed_bytes + bytes,
+        ..code
+    };
     let removed = match command.unwrap_or(CacheCommand::Size) {
         CacheCommand::Size => return show(&contents, &names, json, data_dir),
         CacheCommand::Dir => {
             let path = cache.to_string_lossy();
             return print_one(json, &json!({ "path": path }), &path);
         }
-        CacheCommand::Prune => contents.prune(config.modules.code_bytes_max),
-        CacheCommand::Clean { modules } if modules.is_empty() => contents.prune(0),
+        CacheCommand::Prune => {
+            let code = contents.prune(config.modules.code_bytes_max);
+            code.and_then(|code| Ok(and_outputs(code, outputs.prune()?)))
+        }
+        CacheCommand::Clean { modules } if modules.is_empty() => {
+            contents.prune(0).and_then(|code| Ok(and_outputs(code, outputs.clean()?)))
+        }
         CacheCommand::Clean { modules } => {
             let digests = modules.iter().map(|key| find(key, &stored));
             contents.clean(&digests.collect::<Result<Vec<_>, _>>()?)
         }
     };
     let RemovedCode { freed_bytes, in_use_bytes } =
-        removed.with_context(|| format!("cannot remove code from `{}`", cache.display()))?;
+        removed.with_context(|| format!("cannot remove files from `{}`", cache.display()))?;
     if in_use_bytes > 0 {
         let size = figures::bytes(in_use_bytes);
         print_error("note", &format_args!("{size} stay, because a running command uses them"));
@@ -118,7 +131,9 @@ fn show(
     let mut modules: Vec<_> = contents.bytes_by_module().into_iter().map(sized).collect();
     modules.sort_by_key(|module| (Reverse(module.bytes), module.name));
     let bytes = contents.bytes();
-    let bytes_max = data_dir.config()?.modules.code_bytes_max;
+    let config = data_dir.config()?;
+    let bytes_max = config.modules.code_bytes_max;
+    let output_bytes = data_dir.outputs(&config).bytes();
     let unused = modules.iter().map(|module| module.bytes).fold(bytes, u64::saturating_sub);
     let store_bytes = |store: &str| bytes_below(&data_dir.state().join(store));
     if json {
@@ -128,6 +143,8 @@ fn show(
             "unused_bytes": unused,
             "snapshot_bytes": contents.snapshot_bytes(),
             "fetched_bytes": contents.fetched_bytes(),
+            "output_bytes": output_bytes,
+            "output_bytes_max": config.store.outputs_bytes_max,
             "modules": modules,
             "stored_bytes": BTreeMap::from(STORES.map(|(store, _)| (store, store_bytes(store)))),
         });
@@ -138,6 +155,10 @@ fn show(
     text.extend(modules.iter().map(|module| line(module.bytes, &format!("  {}", module.name))));
     if unused > 0 {
         text += &line(unused, "  unused (`node cache prune`)");
+    }
+    if output_bytes > 0 {
+        let max = figures::bytes(config.store.outputs_bytes_max);
+        text += &line(output_bytes, &format!("outputs, of {max} (`node cache clean`)"));
     }
     if contents.snapshot_bytes() > 0 {
         text += &line(contents.snapshot_bytes(), "snapshots (`node cache clean`)");

@@ -17,8 +17,9 @@ use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
 
 use self::backtraces::BacktraceScope;
-use self::output::OutputPrinter;
+use self::output::{OutputPrinter, PREVIEW_BYTES_MAX};
 use self::reporter::RunReporter;
+use self::result_files::ResultFiles;
 use self::split::SplitArgs;
 use super::guest::{self, NamedModule};
 use super::step::{self, JobStep};
@@ -235,7 +236,20 @@ fn run_slices(
         guest::link(&mut request, session)?;
         guest::check_invocable(&request, function, session)?;
     }
-    let mut reporter = RunReporter::new(args, &step, files, places, &request, session);
+    let result_files = places.map(|places| ResultFiles::new(args, &step, places, files, session));
+    // An earlier output counts only by a proof of this node.
+    if let Some(results) = &result_files
+        && session.remote.is_none()
+        && !args.batch.no_cache
+    {
+        for slice in &mut request.files {
+            slice.known_output = results.earlier_output(&slice.path.clone().into_path());
+        }
+    }
+    if matches!(args.printer, OutputPrinter::Preview) && files.len() == 1 {
+        request.preview_bytes = PREVIEW_BYTES_MAX;
+    }
+    let mut reporter = RunReporter::new(args, &step, result_files, &request, session);
     batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
@@ -281,6 +295,7 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         policy: args.batch.policy.clone(),
         with_warning: true,
         with_output: args.out.is_some() || args.printer.is_for_stdout(),
+        preview_bytes: 0,
         with_compiling: true,
         with_raw_output: true,
         is_streamed: false,

@@ -13,6 +13,7 @@ use compute_base::digest::Digest;
 use compute_batch::{Session, files, tree};
 use compute_interface::table::Heading::Text;
 use compute_interface::table::ListWriter;
+use compute_interface::terminal::note_missing_node;
 use compute_slices::job::{COPIED_BYTES_MAX, LimitsChoice};
 use compute_slices::modules::{ModuleKey, ModuleName};
 
@@ -104,6 +105,7 @@ pub fn main(command: RuntimeCommand, json: bool, session: &Session) -> anyhow::R
             print(&name, &runtime)
         }
         RuntimeCommand::List => {
+            note_missing_node(&session.state);
             let mut table = ListWriter::new(json, &[Text("name"), Text("module"), Text("root")]);
             for (name, runtime) in runtimes.list()? {
                 let (object, line) = entry(&name, &runtime);

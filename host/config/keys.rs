@@ -15,7 +15,7 @@ const KEYS: &[(&str, &[&str])] = &[
     ("limits", &["gas", "memory_bytes", "output_bytes", "log_bytes"]),
     ("sandbox", &["isolation", "kept_bytes_max"]),
     ("results", &["entries_max", "bytes_max"]),
-    ("store", &["proofs_max", "reserve_bytes"]),
+    ("store", &["proofs_max", "outputs_bytes_max", "reserve_bytes"]),
     ("queue", &["entries_max", "bytes_max", "finished_max", "outputs_bytes_max"]),
     ("videos", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),
     ("splits", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),

@@ -50,6 +50,7 @@ use crate::interface::client::SOCKET;
 use crate::key::Keyring;
 use crate::models::Models;
 use crate::modules::{CompiledCode, ProofParts, StoredModules};
+use crate::runner::OutputCache;
 use crate::storage::{RequiredFile, if_exists};
 use crate::verify::CodeCaches;
 use compute_batch::MadeFiles;
@@ -161,6 +162,11 @@ impl DataDir {
     /// Returns the stored models. Several processes may change them.
     pub fn models(&self, config: &Config) -> Models {
         Models::in_state(&self.state(), config.models.bytes_max)
+    }
+
+    pub(crate) fn outputs(&self, config: &Config) -> OutputCache {
+        // No owner: no token has outputs there.
+        OutputCache::new(&self.cache(), config.store.outputs_bytes_max)
     }
 
     /// Returns what proofs name by digest.

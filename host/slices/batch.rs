@@ -6,6 +6,7 @@ mod in_order;
 mod events;
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -26,6 +27,7 @@ use crate::job::{
 };
 use crate::modules::ModulesError;
 use crate::policy_warning::PolicyWarning;
+use crate::proof::Blob;
 use crate::runner::{
     CacheSource, RunAnswer, RunError, RunPart, RunProgress, StreamingRun, WorkloadRunner,
 };
@@ -54,6 +56,9 @@ pub struct BatchRequest {
     pub no_cache: bool,
     pub policy: PolicyChoice,
     pub with_output: bool,
+    /// Without `with_output`, the command still needs an output of at most this length.
+    #[serde(default)]
+    pub preview_bytes: u64,
     /// Whether the command understands [`BatchEvent::Compiling`].
     #[serde(default)]
     pub with_compiling: bool,
@@ -270,7 +275,8 @@ pub struct Batch {
     pub warning: Option<PolicyWarning>,
     runner: WorkloadRunner,
     slices: Vec<ReadySlice>,
-    with_output: bool,
+    /// The lengths of the outputs that the command needs.
+    wanted_bytes: Range<u64>,
     is_streamed: bool,
 }
 
@@ -309,12 +315,16 @@ impl Batch {
         };
         let warning = PolicyWarning::of_job(defaults, &node.tenant, &request.policy, &node.runner);
         let warning = warning.filter(|_| request.with_warning);
-        let with_output = request.with_output;
+        let wanted_bytes = if request.with_output {
+            0..u64::MAX
+        } else {
+            1..request.preview_bytes.saturating_add(1)
+        };
         let is_streamed = request.is_streamed && request.files.len() == 1;
         let assets = &*node.stored_assets;
         let slices =
             request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;
-        Ok(Self { warning, runner: node.runner.clone(), slices, with_output, is_streamed })
+        Ok(Self { warning, runner: node.runner.clone(), slices, wanted_bytes, is_streamed })
     }
 
     /// Returns the total bytes of all slices.
@@ -332,13 +342,13 @@ impl Batch {
     ) -> Result<Result<RunAnswer, RunError>, Failure> {
         let first = self.slices.into_iter().next();
         let slice = first.ok_or_else(|| Failure::new("malformed", &"the batch has no slice"))?;
-        Ok(run_slice(&self.runner, slice.request?, self.with_output, slice.known_output, progress)
+        Ok(run_slice(&self.runner, slice.request?, self.wanted_bytes, slice.known_output, progress)
             .await)
     }
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
     pub fn run(self) -> impl Stream<Item = BatchPart> {
-        let Self { runner, mut slices, with_output, is_streamed, .. } = self;
+        let Self { runner, mut slices, wanted_bytes, is_streamed, .. } = self;
         if is_streamed
             && let Some(ReadySlice { file, request: Ok(request), .. }) =
                 slices.pop_if(|slice| slice.request.is_ok())
@@ -348,13 +358,14 @@ impl Batch {
         let backlog = runner.backlog();
         let runs = slices.into_iter().map(move |ReadySlice { file, request, known_output }| {
             let runner = runner.clone();
+            let wanted_bytes = wanted_bytes.clone();
             async move {
                 let request = match request {
                     Ok(request) => request,
                     Err(failure) => return BatchPart::Ended(failure.into()),
                 };
                 let progress = RunProgress::default();
-                let ran = run_slice(&runner, request, with_output, known_output, &progress);
+                let ran = run_slice(&runner, request, wanted_bytes, known_output, &progress);
                 ended(ran.await, &file, &runner, &progress)
             }
         });
@@ -365,14 +376,13 @@ impl Batch {
 async fn run_slice(
     runner: &WorkloadRunner,
     request: RunRequest,
-    with_output: bool,
+    wanted_bytes: Range<u64>,
     known_output: Option<Digest>,
     progress: &RunProgress,
 ) -> Result<RunAnswer, RunError> {
-    match with_output {
-        true => runner.output_of(request, known_output, progress).await,
-        false => runner.run_watched(request, progress).await,
-    }
+    let is_wanted =
+        |output: &Blob| wanted_bytes.contains(&output.bytes) && known_output != Some(output.blake3);
+    runner.run_for_output_if(request, is_wanted, progress).await
 }
 
 /// Returns the parts of a run on the slice in `file`.

@@ -24,6 +24,8 @@ mod withdrawal;
 mod proof_writer;
 mod cluster;
 mod backlog;
+mod output_cache;
+mod outputs;
 mod execute;
 mod contradiction;
 mod attempt;
@@ -57,6 +59,8 @@ pub use self::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantE
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 #[doc(hidden)]
+pub use self::output_cache::OutputCache;
+#[doc(hidden)]
 pub use self::proof_store::RunMark;
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
 use self::proof_writer::ProofWriter;
@@ -71,13 +75,13 @@ pub use self::withdrawal::StoredResults;
 use crate::base::process::cores;
 use crate::base::semaphore::FairSemaphore;
 use crate::digest::{Digest, HashThreads};
-use crate::job::{Placement, RunRequest, SliceId, Tenant};
+use crate::job::{RunRequest, SliceId, Tenant};
 use crate::key::{Keyring, PublicKey, Signer, random_key};
 use crate::modules::Modules;
 use crate::proof::{Agreement, Certificate, SliceProof};
 use crate::sandbox::isolation::{Isolation, WorkerPool};
 use crate::sandbox::{Compiler, GateLimits, Sandbox};
-use crate::storage::StorageError;
+use crate::storage::{Reserve, StorageError};
 
 /// Maximum requests that wait for a thread. In practice each entry point bounds them earlier and by
 /// tenant: HTTP by active runs, the queue by active tasks, a batch by slices ahead.
@@ -97,6 +101,7 @@ struct RunnerCore {
     /// Source of the node's former keys.
     keyring: OnceLock<Keyring>,
     store: Option<ProofStore>,
+    outputs: OnceLock<(OutputCache, Reserve)>,
     results: moka::sync::Cache<ResultKey, Arc<RunResult>>,
     flights: SingleFlight<ResultKey, RunAnswer>,
     writer: Arc<ProofWriter>,
@@ -147,6 +152,7 @@ impl WorkloadRunner {
             signer,
             keyring: OnceLock::new(),
             store,
+            outputs: OnceLock::new(),
             results,
             flights: SingleFlight::default(),
             writer: Arc::default(),
@@ -327,55 +333,6 @@ impl WorkloadRunner {
     /// Returns the result under `id` if it is in memory.
     pub fn cached(&self, tenant: &Tenant, id: &SliceId) -> Option<Arc<RunResult>> {
         self.0.in_memory(&(tenant.clone(), id.clone()))
-    }
-
-    /// Runs like [`WorkloadRunner::run`], and includes the guest's output. If only the proof is
-    /// stored, the guest runs again.
-    pub async fn run_for_output(&self, request: RunRequest) -> Result<RunAnswer, RunError> {
-        self.run_for_other_output(request, None).await
-    }
-
-    /// Runs like [`WorkloadRunner::run_for_output`]. The output may be missing if its digest is
-    /// `known`.
-    pub async fn run_for_other_output(
-        &self,
-        request: RunRequest,
-        known: Option<Digest>,
-    ) -> Result<RunAnswer, RunError> {
-        self.output_of(request, known, &RunProgress::default()).await
-    }
-
-    /// Runs like [`WorkloadRunner::run_for_other_output`], and reports to `progress`.
-    pub async fn output_of(
-        &self,
-        request: RunRequest,
-        known: Option<Digest>,
-        progress: &RunProgress,
-    ) -> Result<RunAnswer, RunError> {
-        let answer = self.run_watched(request.clone(), progress).await?;
-        let is_enough =
-            answer.result.output.is_some() || known == Some(answer.result.proof.output().blake3);
-        if is_enough { Ok(answer) } else { self.run_again(request, &answer.result, progress).await }
-    }
-
-    /// Runs a request again whose paid result came without its output.
-    pub(crate) async fn run_again(
-        &self,
-        request: RunRequest,
-        paid: &RunResult,
-        progress: &RunProgress,
-    ) -> Result<RunAnswer, RunError> {
-        let mut again = request.clone().without_reuse();
-        if self.market().is_some_and(|it| it.account_of(&request.options.tenant).is_some()) {
-            // Members would earn for gas that the buyer does not pay again.
-            again.options.policy.placement = Placement::Here;
-        }
-        let answer = self.run_observed(again, progress, None).await?;
-        if answer.result.job == paid.job && answer.result.claim() != paid.claim() {
-            // The paid result was false, and a dispute refunds it. The true one needs its charge.
-            self.run_watched(request, progress).await?;
-        }
-        Ok(answer)
     }
 
     /// Runs `request`. A waiting slice is only a handle. If the future is dropped, the run is

@@ -193,6 +193,8 @@ fn only_a_stored_completion_outlives_a_restart() {
     let node = node.restart();
     assert!(node.get(&stored).text().contains(ALPHABET));
     node.get(&unstored).is_error(410, "output_gone");
+    let cached = here.run("cache --json").json()[0]["output_bytes"].clone();
+    assert_eq!(cached, node.get(&stored).text().len(), "the cache has only the stored output");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! Programs as paths of `run`, `verify` and `module upload`.
 
 mod outputs;
+mod repeats;
 
 use std::process::Stdio;
 

@@ -15,7 +15,7 @@ use compute_sandbox::{ArchiveContent, OutputSource, read_archive};
 use compute_slices::runner::RunResult;
 
 /// Limits of an output that is shown unasked: about one screen.
-const PREVIEW_BYTES_MAX: u64 = 4 << 10;
+pub const PREVIEW_BYTES_MAX: u64 = 4 << 10;
 const PREVIEW_LINES_MAX: usize = 40;
 
 /// Longest text for a terminal, which is checked in memory: the default limit of an output.

@@ -13,8 +13,6 @@ use super::{RunArgs, output, request};
 use crate::step::{self, JobStep};
 use crate::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
-use compute_batch::inputs::InputFile;
-use compute_batch::result_names::ResultPlaces;
 use compute_batch::{BatchProgress, BatchReporter, Session, WorkBar};
 use compute_slices::batch::{BatchRequest, Failure, SliceReport};
 use compute_slices::runner::{RunAnswer, RunResult};
@@ -41,16 +39,15 @@ impl<'a> RunReporter<'a> {
     pub fn new(
         args: &'a RunArgs,
         step: &'a JobStep,
-        files: &[InputFile],
-        places: Option<ResultPlaces>,
+        result_files: Option<ResultFiles>,
         request: &BatchRequest,
         session: &'a Session,
     ) -> Self {
         let copies: Vec<_> = request.files.iter().map(|file| file.copy.clone()).collect();
-        let total = files.len();
+        let total = request.files.len();
         Self {
             args,
-            result_files: places.map(|it| ResultFiles::new(args, step, it, files, session)),
+            result_files,
             end: ExitStatus::Done,
             proven: 0,
             total,

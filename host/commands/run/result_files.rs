@@ -2,16 +2,21 @@
 
 use std::path::Path;
 
+use anyhow::Context as _;
+
 use super::output::is_tree;
 use super::{RunArgs, new_files};
 use crate::step::JobStep;
+use compute_base::digest::Digest;
+use compute_base::private_file;
 use compute_batch::inputs::InputFile;
 use compute_batch::result_names::ResultPlaces;
 use compute_batch::{NewContent, NewFiles, Session};
 use compute_layout::ResultLayout;
+use compute_proof::Blob;
 use compute_sandbox::WorldSettings;
 use compute_slices::job::built_in_named;
-use compute_slices::runner::RunAnswer;
+use compute_slices::runner::{RunAnswer, RunResult};
 
 /// Writes the results of slices to a directory.
 pub struct ResultFiles {
@@ -41,6 +46,11 @@ impl ResultFiles {
         ResultLayout::named(self.places.stem(file))
     }
 
+    /// Returns the digest of the output that an earlier command has written for `file`.
+    pub fn earlier_output(&self, file: &Path) -> Option<Digest> {
+        self.new_files.digest_of_earlier(&self.layout(file).output())
+    }
+
     /// Writes the proof and the output, each atomically, so that no reader sees half a file. The
     /// store already has the proof durably.
     pub fn write(
@@ -51,33 +61,56 @@ impl ResultFiles {
     ) -> anyhow::Result<()> {
         let result = &answer.result;
         let proof = result.proof.to_bytes();
-        let output = result.output.as_deref().filter(|output| !output.is_empty());
-        let is_tree = is_tree(result);
-        let content = output.map(|output| match is_tree {
-            true => NewContent::Tree(output),
-            false => NewContent::File(output),
-        });
         let layout = self.layout(file);
         // A proof that must stay keeps its output.
-        if layout.proof().exists() {
-            self.new_files.check_write(&layout.proof(), &proof)?;
-        }
+        let has_proof = match self.new_files.digest_of_earlier(&layout.proof()) {
+            Some(earlier) if earlier == Digest::of(&proof) => true,
+            _ => self.new_files.check_write(&layout.proof(), &proof).map(|()| false)?,
+        };
         // The output is first, because it fails most often. The former proof then stays.
-        for (path, content) in [
-            (layout.output(), content),
-            (layout.certificate(), certificate.map(NewContent::File)),
-            (layout.proof(), Some(NewContent::File(&proof))),
-        ] {
-            match content {
-                Some(content) => self.new_files.put(&path, content)?,
-                None => self.new_files.remove(&path)?,
-            }
+        self.write_output(&layout, result)?;
+        match certificate {
+            Some(certificate) => self.new_files.write(&layout.certificate(), certificate)?,
+            None => self.new_files.remove(&layout.certificate())?,
+        }
+        if has_proof && self.new_files.keep(&layout.proof(), &Digest::of(&proof)) {
+            return Ok(());
+        }
+        self.new_files.write(&layout.proof(), &proof)
+    }
+
+    /// A result comes without its output if that is the [earlier one](Self::earlier_output).
+    fn write_output(&self, layout: &ResultLayout, result: &RunResult) -> anyhow::Result<()> {
+        let path = layout.output();
+        let proved = result.proof.output();
+        if proved.bytes == 0 {
+            return self.new_files.remove(&path);
         }
         // Viewers recognize an image by its extension, and other programs read `.output`.
         let named = layout.with_format(&result.proof, &self.workload_args);
-        if let Some((named, output)) = named.zip(output) {
-            self.new_files.link(&layout.output(), &named, output)?;
+        if named.is_none()
+            && path.is_dir() == is_tree(result)
+            && self.new_files.keep(&path, &proved.blake3)
+        {
+            return Ok(());
         }
-        Ok(())
+        let output = match &result.output {
+            Some(output) => output,
+            None => &read_earlier(&path, proved)?,
+        };
+        let content =
+            if is_tree(result) { NewContent::Tree(output) } else { NewContent::File(output) };
+        self.new_files.put(&path, content)?;
+        named.map_or(Ok(()), |named| self.new_files.link(&path, &named, output))
     }
+}
+
+fn read_earlier(path: &Path, proved: Blob) -> anyhow::Result<Vec<u8>> {
+    let bytes = private_file::read_shared(path, proved.bytes).ok();
+    bytes.filter(|bytes| Digest::of(bytes) == proved.blake3).with_context(|| {
+        format!(
+            "cannot keep the earlier output `{}`; remove it, and repeat the command",
+            path.display()
+        )
+    })
 }

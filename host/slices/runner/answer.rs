@@ -207,6 +207,10 @@ pub(super) struct UnsignedResult {
 }
 
 impl UnsignedResult {
+    pub fn output(&self) -> &[u8] {
+        &self.output
+    }
+
     pub(super) fn of(
         id: SliceId,
         job: Job,

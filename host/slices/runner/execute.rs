@@ -169,7 +169,14 @@ impl RunnerCore {
         let hashing = hashing_of(&spec.workload, opening);
         let duration = clock.elapsed() + hashing;
         let observed = Observed::new(started - hashing, duration, execution.usage, engine);
-        Ok(UnsignedResult::of(id, job, execution, observed)?)
+        if let Some(parts) = self.modules.parts() {
+            parts.renew(&options.tenant, spec, &job);
+        }
+        let result = UnsignedResult::of(id, job, execution, observed)?;
+        if let Some((cache, reserve)) = self.outputs_for(request) {
+            cache.keep(&result.claim().output(), result.output(), reserve);
+        }
+        Ok(result)
     }
 }
 

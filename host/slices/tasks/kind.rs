@@ -156,7 +156,7 @@ impl TaskKind for SliceKind {
 }
 
 impl SliceKind {
-    /// Runs a known job again for its output. Returns `None` if that is impossible, for example
+    /// Gets the output of a known job. Returns `None` if that is impossible, for example
     /// because its module is gone. The known proof is then still the result.
     async fn run_for_output(
         &self,
@@ -164,7 +164,7 @@ impl SliceKind {
         request: RunRequest,
         known: &RunResult,
     ) -> Result<Option<Arc<RunResult>>, AttemptError> {
-        let error = match self.runner.run_again(request, known, &task.progress).await {
+        let error = match self.runner.restore_output(request, known, &task.progress).await {
             Ok(answer) => return Ok(Some(answer.result)),
             Err(error) => error,
         };

@@ -7,7 +7,7 @@ use crate::support::fixtures::FAILING;
 use crate::support::{Ran, TestNode, Workplace, blake3, noise, plain_node, wasi};
 
 /// `script` gives the node a terminal. A dumb one gets no progress bar.
-fn on_terminal(here: &Workplace, line: &str) -> Ran {
+pub fn on_terminal(here: &Workplace, line: &str) -> Ran {
     let command = format!("{} --data-dir node-data run {line}", plain_node());
     let mut script = Command::new("script");
     script.args(["--quiet", "--return", "--command", &command, "/dev/null"]);
@@ -17,7 +17,7 @@ fn on_terminal(here: &Workplace, line: &str) -> Ran {
 }
 
 /// Returns a program that writes a line to standard output and to two files, as a runtime does.
-fn writing_files() -> String {
+pub fn writing_files() -> String {
     wasi::program(
         r#"(data (i32.const 8) "\40\00\00\00\03\00\00\00") (data (i32.const 64) "42\n")
         (data (i32.const 100) "out/stdout.txt") (data (i32.const 200) "out/figure.png")
