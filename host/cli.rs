@@ -48,7 +48,7 @@ use crate::courier::command_line::{self as courier, CourierCommand, CourierNode}
 use crate::interface::client::BlockingClient;
 use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error, print_one};
 use crate::modules::{LATER_COMMAND, write_sections};
-use crate::node::{DataDir, LockedDataDir, OpenNotice};
+use crate::node::{DataDir, DirAccess, LockedDataDir, OpenNotice};
 use crate::sandbox::{FILE_BYTES_MAX, lower_background_thread};
 use compute_batch::NewFiles;
 use compute_batch::deferred::Deferred;
@@ -98,7 +98,7 @@ enum NodeCommand {
     /// Check all stores and the ledger for damage
     #[command(after_help = FSCK_EXAMPLES)]
     Fsck(Deferred<FsckArgs>),
-    /// Show the disk space that compiled code takes, and free it
+    /// Show the disk space of compiled code and cached outputs, and free it
     #[command(after_help = CACHE_EXAMPLES)]
     Cache(Deferred<CacheArgs>),
     /// Show, rotate, back up and trust the keys that sign proofs
@@ -238,7 +238,11 @@ fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitSt
             crate::commands::main(command, connect::session(data_dir))
         }
         ComputeCommand::Courier(Deferred(WithJson { command, json })) => {
-            let open = || connect::api(data_dir, |locked| Ok(locked.courier_routes()));
+            let adds_state = command.adds_state();
+            let open = || {
+                let data_dir = if adds_state { data_dir } else { &connect::existing(data_dir)? };
+                connect::api(data_dir, DirAccess::Shared, |locked| Ok(locked.courier_routes()))
+            };
             let state = data_dir.state();
             let cache = data_dir.cache();
             let settings = || Ok(data_dir.config()?.courier);
@@ -253,7 +257,11 @@ fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitSt
 }
 
 fn account(command: MarketCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let open = || connect::api(data_dir, LockedDataDir::market_routes);
+    let adds_state = command.adds_state();
+    let open = || {
+        let data_dir = if adds_state { data_dir } else { &connect::existing(data_dir)? };
+        connect::api(data_dir, DirAccess::Shared, LockedDataDir::market_routes)
+    };
     account::main(command, json, &connect::session(data_dir), open)
 }
 

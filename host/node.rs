@@ -21,7 +21,7 @@ use std::time::{Duration, SystemTime};
 use compute_market::Market;
 use tokio::sync::watch;
 
-pub use self::data_dir::{DataDir, LockedDataDir, OpenState};
+pub use self::data_dir::{DataDir, DirAccess, LockedDataDir, OpenState};
 pub use self::queues::Queues;
 use crate::base::time::system_clock;
 use crate::batch::BatchRunner;
@@ -222,7 +222,7 @@ impl LockedDataDir {
         proofs: Option<ProofStore>,
         auditors: u32,
     ) -> Result<Node, NodeError> {
-        let Self { directory, cache_key, lock } = self;
+        let Self { directory, cache_key, lock, access } = self;
         let keyring = directory.keyring();
         let signer = signer(&keyring)?;
         let sandbox = Arc::new(Sandbox::new(capacity.guests().saturating_add(auditors))?);
@@ -233,6 +233,7 @@ impl LockedDataDir {
         let reserve = Reserve::new(directory.disks(), config.store.reserve_bytes);
         let stored = directory.modules(&config).with_reserve(reserve.clone());
         let stored = stored.with_earlier_workloads(directory.proof_parts());
+        let stored = if access == DirAccess::Shared { stored.shared() } else { stored };
         let models = Arc::new(directory.models(&config).with_reserve(reserve.clone()));
         let code = CompiledCode::new(directory.cache(), cache_key, config.modules.code_bytes_max);
         let snapshots = Arc::new(code.for_snapshots());
@@ -320,7 +321,7 @@ impl LockedDataDir {
         Ok(Services { node, courier, queues, prices, market, judge, spool })
     }
 
-    /// Returns the node's keys. No other process signs with them meanwhile.
+    /// Returns the node's keys. No other process replaces them meanwhile.
     pub fn keyring(&self) -> Keyring {
         self.directory.keyring()
     }

@@ -70,6 +70,8 @@ pub struct SliceConfig {
 #[derive(Clone, Copy)]
 pub enum ApiPart {
     Runs,
+    /// The routes of modules, for a command that adds one. Only this part creates a node.
+    NewModules,
     Modules,
 }
 

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
-use axum::Router;
+use axum::{Extension, Router};
 use compute_batch::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};
 use tokio::runtime::Runtime;
 
 use super::{print_error, print_notice};
 use crate::base::time::system_clock;
 use crate::interface::client::{BlockingClient, NodeClient, as_owner, runtime};
+use crate::interface::terminal::note_missing_node;
 use crate::modules::StoredModules;
-use crate::node::{DataDir, LockedDataDir, NodeError, OpenNotice};
+use crate::node::{DataDir, DirAccess, LockedDataDir, NodeError, OpenNotice};
 use crate::prices::{PriceBoard, saved_board};
 use crate::storage::Reserve;
 use crate::verify::CodeCaches;
@@ -20,9 +21,10 @@ use crate::verify::CodeCaches;
 const POLL_EVERY: Duration = Duration::from_millis(50);
 
 /// Connects to the running node. Without one, locks the data directory and calls `open`. Waits
-/// while another process holds the directory.
+/// while the lock of another process excludes this `access`.
 fn connect<L, R>(
     data_dir: &DataDir,
+    access: DirAccess,
     runtime: &Runtime,
     open: impl FnOnce(LockedDataDir) -> Result<L, NodeError>,
 ) -> anyhow::Result<NodeClient<L, R>> {
@@ -32,7 +34,7 @@ fn connect<L, R>(
             print_error("note", &"the running node executes this command");
             return Ok(client);
         }
-        if let Some(locked) = data_dir.try_lock()? {
+        if let Some(locked) = data_dir.try_lock(access)? {
             return Ok(NodeClient::InProcess(open(locked)?));
         }
         if !std::mem::replace(&mut is_waiting, true) {
@@ -46,11 +48,21 @@ fn connect<L, R>(
 /// only their stores.
 pub fn api(
     data_dir: &DataDir,
+    access: DirAccess,
     open: impl FnOnce(LockedDataDir) -> Result<Router, NodeError>,
 ) -> anyhow::Result<BlockingClient> {
     let runtime = runtime()?;
-    let client = connect(data_dir, &runtime, |locked| open(locked).map(as_owner))?;
+    let client = connect(data_dir, access, &runtime, |locked| {
+        // A stand-in lasts as long as its routes.
+        Ok(as_owner(open(locked)?).layer(Extension(data_dir.clone())))
+    })?;
     Ok(BlockingClient { runtime, client })
+}
+
+/// Returns the directory for a command that only reads or removes state. Such a command creates no
+/// node.
+pub fn existing(data_dir: &DataDir) -> Result<DataDir, NodeError> {
+    if note_missing_node(&data_dir.state()) { data_dir.stand_in() } else { Ok(data_dir.clone()) }
 }
 
 /// Returns the session of a command without `--on`.
@@ -97,13 +109,16 @@ impl LocalNode for DataDir {
     }
 
     fn api(&self, part: ApiPart) -> anyhow::Result<BlockingClient> {
-        api(self, |locked| match part {
+        let data_dir = if matches!(part, ApiPart::NewModules) { self } else { &existing(self)? };
+        api(data_dir, DirAccess::Shared, |locked| match part {
             ApiPart::Runs => locked.run_routes(print_notice),
-            ApiPart::Modules => locked.module_routes(print_notice),
+            ApiPart::NewModules | ApiPart::Modules => locked.module_routes(print_notice),
         })
     }
 
     fn batch_client(&self, runtime: &Runtime, jobs: Option<usize>) -> anyhow::Result<BatchClient> {
-        connect(self, runtime, |locked| Ok(locked.open_node(jobs, print_notice)?.batch_runner()))
+        connect(self, DirAccess::Shared, runtime, |locked| {
+            Ok(locked.open_node(jobs, print_notice)?.batch_runner())
+        })
     }
 }

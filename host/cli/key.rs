@@ -6,13 +6,13 @@ use std::time::SystemTime;
 use clap::Subcommand;
 use serde_json::{Value, json};
 
-use super::{ExitStatus, connect, print, print_one, printable};
+use super::{ExitStatus, connect, print, print_error, print_one, printable};
 use crate::base::time::timestamp;
 use crate::interface::keys::{ImportKey, RotateKey, RotatedKey};
 use crate::interface::table::Heading::Text;
 use crate::interface::table::ListWriter;
 use crate::key::{KeyName, Keyring, PublicKey, RetiredKey, read_rotation};
-use crate::node::DataDir;
+use crate::node::{DataDir, DirAccess};
 
 #[derive(Subcommand)]
 pub enum KeyCommand {
@@ -84,15 +84,26 @@ name: `node proof validate --signer NAME PROOF`";
 
 pub fn main(command: KeyCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let now = SystemTime::now();
+    let data_dir = match command {
+        KeyCommand::Trust(TrustCommand::List | TrustCommand::Remove { .. }) => {
+            &connect::existing(data_dir)?
+        }
+        _ => data_dir,
+    };
     data_dir.create()?;
     let keyring = data_dir.keyring();
     // A running node signs with the key, so it must make the change.
-    let open = || connect::api(data_dir, |locked| Ok(locked.key_routes()));
+    let open = || connect::api(data_dir, DirAccess::Exclusive, |locked| Ok(locked.key_routes()));
     match command {
         KeyCommand::Show => show(json, &keyring, now),
         KeyCommand::Rotate => show_rotation(open()?.call(&RotateKey {})?, json, &keyring),
         KeyCommand::Export { file } => {
+            let is_new = !keyring.path().exists();
             let key = keyring.export(&file, now)?;
+            if is_new {
+                let path = data_dir.path().display();
+                print_error("note", &format_args!("`{path}` had no key, so this is a new one"));
+            }
             let object = json!({ "public_key": key, "file": file.to_string_lossy() });
             print_one(json, &object, &format!("{key}  {}", file.display()))
         }

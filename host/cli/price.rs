@@ -6,7 +6,7 @@ use clap::Subcommand;
 use super::{ExitStatus, connect, print_error, print_notice};
 use crate::commands::account::{StatementCheck, check_statements};
 use crate::interface::remote::Remotes;
-use crate::node::DataDir;
+use crate::node::{DataDir, DirAccess};
 use crate::prices::command_line::{self as board, PriceCommand};
 
 const REFUSED: &str = "no price is recorded";
@@ -20,7 +20,12 @@ pub enum BoardCommand {
 }
 
 pub fn main(command: BoardCommand, json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let open = || connect::api(data_dir, |locked| locked.price_routes(print_notice));
+    let data_dir = match command {
+        BoardCommand::Board(PriceCommand::Offer { .. }) | BoardCommand::Import(_) => data_dir,
+        BoardCommand::Board(_) => &connect::existing(data_dir)?,
+    };
+    let open =
+        || connect::api(data_dir, DirAccess::Shared, |locked| locked.price_routes(print_notice));
     let (status, statements) = match command {
         BoardCommand::Board(command) => return board::main(command, json, open),
         BoardCommand::Import(args) => {

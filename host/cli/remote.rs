@@ -13,6 +13,7 @@ use crate::interface::remote::{
 };
 use crate::interface::table::Heading::Text;
 use crate::interface::table::ListWriter;
+use crate::interface::terminal::note_missing_node;
 use crate::key::PublicKey;
 use crate::node::DataDir;
 use compute_batch::files::read_up_to;
@@ -75,6 +76,7 @@ pub fn main(command: RemoteCommand, json: bool, data_dir: &DataDir) -> anyhow::R
             print_one(json, &object, &cells.join("  "))
         }
         RemoteCommand::List => {
+            note_missing_node(&data_dir.state());
             let mut table = ListWriter::new(json, &[Text("name"), Text("key"), Text("address")]);
             for name in remotes.names().context("cannot list the remotes")? {
                 let (object, cells) = entry(&name, &remotes.record(&name)?);

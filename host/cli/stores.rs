@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{ExitStatus, print_error, print_notice, print_one};
 use crate::base::time::millis;
 use crate::interface::figures::{bytes, counted};
-use crate::node::DataDir;
+use crate::node::{DataDir, DirAccess};
 use crate::storage::RequiredFile;
 
 #[derive(clap::Args)]
@@ -82,8 +82,9 @@ pub fn fsck(args: &FsckArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     args.forget.iter().try_for_each(|file| file.forget(&data_dir.state()))?;
     let (mut repairs, mut problems) = (Vec::new(), Vec::new());
     if args.repair {
-        let locked =
-            data_dir.try_lock()?.context("--repair needs the stores; stop the node first")?;
+        let locked = data_dir.try_lock(DirAccess::Exclusive)?.context(
+            "--repair needs the stores; stop the node first, and let other commands end",
+        )?;
         (repairs, problems) = locked.repair(print_notice)?;
         repairs.iter().for_each(|repair| print_error("note", repair));
     }

@@ -15,7 +15,7 @@ use crate::config::GuestPriority;
 use crate::interface::serve::{ListenerConfig, serve_network};
 use crate::interface::settings::ListenAddress;
 use crate::modules::ContentFiles;
-use crate::node::DataDir;
+use crate::node::{DataDir, DirAccess};
 use crate::sandbox::prioritise_server;
 use crate::slices::defaults::JOBS_MAX;
 
@@ -87,7 +87,7 @@ fn work_and_log(
         .build()
         .context("cannot start the threads that carry messages")?;
     data_dir.make_private(&log::notice)?;
-    let locked = data_dir.try_lock()?.with_context(|| {
+    let locked = data_dir.try_lock(DirAccess::Exclusive)?.with_context(|| {
         format!(
             "another process uses `{}`; give this one a directory of its own with --data-dir",
             data_dir.path().display()

@@ -36,6 +36,14 @@ pub enum MarketCommand {
     Dispute(Box<DisputeArgs>),
 }
 
+impl MarketCommand {
+    /// Returns whether the command adds an entry, and so creates a node where there is none.
+    pub const fn adds_state(&self) -> bool {
+        use AccountCommand::{Deposit, Payout, Refund, Reverse};
+        matches!(self, Self::Ledger(Deposit(_) | Payout(_) | Refund(_) | Reverse(_)))
+    }
+}
+
 #[derive(Args)]
 pub struct DisputeArgs {
     /// The proof that you have paid for; of a video, each job is disputed that is false here

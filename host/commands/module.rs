@@ -25,6 +25,7 @@ use compute_interface::client::{ApiError, BlockingClient, ReceivedProblem};
 use compute_interface::figures;
 use compute_interface::table::Heading::{Number, Text};
 use compute_interface::table::ListWriter;
+use compute_interface::terminal::note_missing_node;
 use compute_remote::modules as remote;
 use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
 use compute_slices::modules::commands::{
@@ -186,7 +187,7 @@ fn add_read(
 ) -> anyhow::Result<ExitStatus> {
     format_of(&wasm).with_context(|| format!("cannot use `{}`", file.display()))?;
     let added_by = format!("user {}", rustix::process::getuid().as_raw());
-    let api = session.api(ApiPart::Modules)?;
+    let api = session.api(ApiPart::NewModules)?;
     let is_remote = session.remote.is_some();
     let added = while_compiling(wasm.len(), || match is_remote {
         true => api.runtime.block_on(remote::add(&api.client, wasm, name.cloned())).map(Ok),
@@ -283,6 +284,7 @@ fn check(file: &Path, json: bool, session: &Session) -> anyhow::Result<ExitStatu
 
 /// Prints all pages, one after another, from the running node or else from the files.
 fn list(json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    note_missing_node(&session.state);
     let (mut end, mut after) = (ExitStatus::Done, None);
     let node = match &session.remote {
         Some(order) => Some(order.api()?),

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use compute_interface::remote::RemoteName;
+use compute_interface::remote::{Invitation, Invitee, RemoteName};
 use serde::{Deserialize, Serialize};
 
 use crate::base::quantity::duration;
@@ -125,6 +125,33 @@ pub enum CourierCommand {
     Ack(AckCommand),
     /// Check the courier's store, and rebuild it where it is damaged
     Fsck,
+}
+
+impl CourierCommand {
+    /// Returns whether the command stores something new, and so creates a node where there is none.
+    pub const fn adds_state(&self) -> bool {
+        matches!(
+            self,
+            Self::Invite { .. }
+                | Self::Send(_)
+                | Self::Import { .. }
+                | Self::Peer(PeerCommand::Add { .. })
+        )
+    }
+
+    pub(crate) const fn is_flush(&self) -> bool {
+        matches!(self, Self::Flush { .. } | Self::Export { .. })
+    }
+
+    /// Returns whether the command may wait for a network or a removable drive.
+    pub(crate) fn is_long(&self) -> bool {
+        match self {
+            Self::Peer(PeerCommand::Add { key, .. }) => {
+                Invitation::read(key, Invitee::Peer).is_some()
+            }
+            _ => self.is_flush() || matches!(self, Self::Import { .. }),
+        }
+    }
 }
 
 #[derive(Args, Clone, Serialize, Deserialize)]

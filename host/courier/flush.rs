@@ -4,6 +4,7 @@
 //! Pending receipts are read page by page, so memory use does not grow with their number.
 
 mod event;
+mod turns;
 mod archiving;
 mod window;
 mod destination;
@@ -22,6 +23,7 @@ use tokio::task::JoinSet;
 use self::archiving::PendingArchive;
 use self::destination::DestinationQueue;
 pub use self::event::{FlushEvent, FlushMode, Summary};
+pub use self::turns::FlushTurns;
 use super::attempt::{AttemptOutcome, EndedAttempt};
 use super::circuit_breaker::AttemptKind;
 use super::forward::Forwarder;
@@ -58,11 +60,11 @@ impl Courier {
             on_event(event);
         };
         let mut interrupted = pin!(interrupted);
-        let (mut new_work, mut waiting) = (self.new_work.subscribe(), self.waiting.subscribe());
-        let _flushing = tokio::select! {
+        let mut new_work = self.new_work.subscribe();
+        let mut turn = tokio::select! {
             biased;
             () = &mut interrupted => return Ok(self.interrupted_before_flush()),
-            flushing = self.lock_flush(mode) => flushing,
+            turn = self.flushes.begin(mode) => turn,
         };
         let began_ms = self.now_ms();
         let courier = self.clone();
@@ -76,11 +78,28 @@ impl Courier {
         let mut run = FlushRun::new(self.clone(), forwarder, mode, began_ms);
         run.open_queues(&route, &mut on_event).await?;
         let is_done = loop {
+            tokio::select! {
+                biased;
+                is_overtaken = turn.resume() => if is_overtaken { run.reread_queues()? },
+                () = &mut interrupted => {
+                    run.summary.interrupted = true;
+                    break false;
+                }
+            }
             run.start_attempts(&mut on_event).await?;
             let wake = run.wake_ms();
-            if run.attempts.is_empty() && wake.is_none_or(|wake| run.is_too_late(wake)) {
-                break true;
+            if run.attempts.is_empty() {
+                if wake.is_some_and(|wake| !run.is_too_late(wake)) {
+                    turn.pause();
+                } else if run.deadline_ms().is_none() || run.last_pending.is_some() {
+                    break true;
+                } else {
+                    run.last_pending = Some(self.store.tally().pending);
+                    run.open_queues(&route, &mut on_event).await?;
+                    continue;
+                }
             }
+            run.last_pending = None;
             let sleep_ms =
                 wake.unwrap_or(u64::MAX).saturating_sub(self.now_ms()).clamp(1, SLEEP_MS_MAX);
             tokio::select! {
@@ -99,29 +118,12 @@ impl Courier {
                 _ = new_work.changed(), if mode != FlushMode::Once => {
                     run.open_queues(&route, &mut on_event).await?;
                 }
-                () = async { drop(waiting.wait_for(|waiting| *waiting > 0).await) },
-                    if mode == FlushMode::Due => break false,
+                () = turn.displaced() => break false,
                 () = tokio::time::sleep(Duration::from_millis(sleep_ms)) => {}
             }
         };
         run.end_attempts(&mut on_event).await?;
         run.finish(is_done).await
-    }
-
-    /// Waits until no other flush runs. A flush of due receipts gives way to a flush of all
-    /// receipts. So a node that does not reply cannot delay the latter.
-    async fn lock_flush(&self, mode: FlushMode) -> tokio::sync::MutexGuard<'_, ()> {
-        struct Waiting<'a>(&'a watch::Sender<usize>);
-        impl Drop for Waiting<'_> {
-            fn drop(&mut self) {
-                self.0.send_modify(|waiting| *waiting -= 1);
-            }
-        }
-        let _waiting = (mode != FlushMode::Due).then(|| {
-            self.waiting.send_modify(|waiting| *waiting += 1);
-            Waiting(&self.waiting)
-        });
-        self.flushing.lock().await
     }
 
     fn interrupted_before_flush(&self) -> Summary {
@@ -140,6 +142,8 @@ struct FlushRun<F> {
     forwarder: Arc<F>,
     mode: FlushMode,
     began_ms: u64,
+    /// The first pass leaves out the receipts that were attempted since this time.
+    pass_began_ms: u64,
     /// Destinations of this flush. Attempts in progress refer to them by index.
     queues: Vec<DestinationQueue>,
     /// Destinations without a queue, because they cannot be reached as configured.
@@ -152,6 +156,9 @@ struct FlushRun<F> {
     /// Number of attempts that are probes.
     probes: usize,
     summary: Summary,
+    /// The pending receipts before the last look at all queues. A receipt that another command adds
+    /// later was not tried, and must not make this flush fail.
+    last_pending: Option<u64>,
     archiving: PendingArchive,
 }
 
@@ -162,6 +169,7 @@ impl<F: Forwarder> FlushRun<F> {
             forwarder,
             mode,
             began_ms,
+            pass_began_ms: began_ms,
             queues: Vec::new(),
             unroutable: HashSet::new(),
             next: 0,
@@ -169,6 +177,7 @@ impl<F: Forwarder> FlushRun<F> {
             abandon: watch::Sender::new(false),
             probes: 0,
             summary: Summary::default(),
+            last_pending: None,
             archiving: PendingArchive::default(),
         }
     }
@@ -218,6 +227,20 @@ impl<F: Forwarder> FlushRun<F> {
                 breaker.not_before_ms = 0;
             }
             self.queues.push(DestinationQueue::new(tag, to, breaker, self.mode));
+        }
+        Ok(())
+    }
+
+    /// Begins the first pass anew after the turn of another flush. That flush may have delivered
+    /// the receipts that were read ahead, or postponed them beyond the deadline of this one.
+    fn reread_queues(&mut self) -> Result<(), CourierError> {
+        self.pass_began_ms = self.courier.now_ms();
+        for queue in &mut self.queues {
+            queue.page.clear();
+            queue.cursor = Some(None);
+            if self.courier.store.page(queue.tag, None, u64::MAX, 1)?.is_empty() {
+                queue.check_at_ms = u64::MAX;
+            }
         }
         Ok(())
     }
@@ -330,7 +353,7 @@ impl<F: Forwarder> FlushRun<F> {
             let queue = &mut self.queues[at];
             queue.cursor = page.last().map(|last| Some((last.due_ms, last.id)));
             // A receipt that failed in this flush appears again, further behind in the queue.
-            let (began_ms, in_flight) = (self.began_ms, &queue.in_flight);
+            let (began_ms, in_flight) = (self.pass_began_ms, &queue.in_flight);
             let is_untried = |receipt: &Receipt| {
                 // An attempt in the future was made by another clock.
                 let is_tried = (began_ms..=now_ms).contains(&receipt.attempted_ms);
@@ -452,6 +475,8 @@ impl<F: Forwarder> FlushRun<F> {
             Ok::<_, CourierError>((courier.store.tally(), courier.store.next_due_ms(&tags)?))
         };
         let (tally, next_due_ms) = blocking(archive).await??;
-        Ok(Summary { pending: tally.pending, dead: tally.dead, next_due_ms, ..self.summary })
+        let pending = tally.pending.min(self.last_pending.unwrap_or(u64::MAX));
+        let next_due_ms = next_due_ms.filter(|_| self.last_pending != Some(0));
+        Ok(Summary { pending, dead: tally.dead, next_due_ms, ..self.summary })
     }
 }

@@ -64,6 +64,7 @@ use compute_market::Market;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use tokio::sync::watch;
 
+use self::flush::FlushTurns;
 pub use self::flush::{FlushEvent, FlushMode, Summary};
 use self::forward::HttpSetupError;
 pub use self::forward::{
@@ -140,11 +141,7 @@ pub struct Courier {
     attempts: AttemptTimes,
     /// Locks for decisions about the versions of a file, by the first byte of its id.
     files: [Mutex<()>; 256],
-    /// Locked during a flush.
-    flushing: tokio::sync::Mutex<()>,
-    /// Number of callers that wait to flush all pending receipts. A flush of due receipts gives way
-    /// to them.
-    waiting: watch::Sender<usize>,
+    flushes: FlushTurns,
     /// Notified when there is new work to flush.
     new_work: watch::Sender<()>,
     /// The ledger of rewards. Locked while they are recorded.
@@ -183,8 +180,7 @@ impl Courier {
             storage_failures: AtomicU64::new(0),
             attempts: AttemptTimes::default(),
             files: [const { Mutex::new(()) }; 256],
-            flushing: tokio::sync::Mutex::new(()),
-            waiting: watch::Sender::new(0),
+            flushes: FlushTurns::default(),
             new_work: watch::Sender::new(()),
             market: Mutex::default(),
         })
@@ -242,6 +238,12 @@ impl Courier {
     /// Returns the peer for a destination, or the reason why there is none.
     pub(crate) fn peer_for(&self, destination: Option<&KeyName>) -> Result<Peer, String> {
         let Some(name) = destination.cloned().or_else(|| self.default_destination()) else {
+            if self.peers().list().is_empty() {
+                return Err("there is no destination, because this node has no peer; run `node \
+                courier invite NAME` on the receiver, and then `node courier peer add NAME \
+                INVITATION --default` here"
+                    .to_owned());
+            }
             return Err("no default destination is set; set one with `node courier peer default \
             NAME`, or send the bundle again with --to"
                 .to_owned());

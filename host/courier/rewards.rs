@@ -24,10 +24,15 @@ impl Courier {
         Ok(count)
     }
 
-    /// A failure stops no delivery: the archive keeps the credit for the next call.
     fn record_rewards(&self) {
-        let market = self.market.lock();
-        if let Some(Err(error)) = market.as_ref().map(|market| self.catch_up(market)) {
+        if let Some(market) = &*self.market.lock() {
+            self.record_rewards_in(market);
+        }
+    }
+
+    /// A failure stops no delivery: the archive keeps the credit for the next call.
+    pub(crate) fn record_rewards_in(&self, market: &Market) {
+        if let Err(error) = self.catch_up(market) {
             tracing::error!("cannot record the courier's rewards yet: {error}");
         }
     }

@@ -4,6 +4,8 @@
 mod join;
 pub mod outbox;
 mod owner;
+pub mod delegated;
+mod closed;
 pub mod parts;
 
 use std::str::FromStr;
@@ -39,7 +41,7 @@ use crate::digest::Digest;
 use crate::key::Signature;
 use crate::proof::Blob;
 
-pub use self::owner::ClosedCourier;
+pub use self::closed::ClosedCourier;
 
 /// The courier of a serving node, and what its routes need. Their description is its `OpenApi`.
 #[derive(Clone, OpenApi)]

@@ -44,6 +44,7 @@ pub mod retry_after;
 pub mod remote;
 pub mod client;
 pub mod event_stream;
+pub mod in_turns;
 pub mod color;
 pub mod terminal;
 pub mod table;

@@ -2,6 +2,7 @@
 //! exit status.
 
 use std::io::{self, Write as _};
+use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -13,6 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::base::program;
 use crate::base::text::printable;
 use crate::color::{style_of, styled};
+use crate::storage::if_exists;
 
 /// Exit status of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +37,21 @@ impl From<ExitStatus> for ExitCode {
 /// escaped, because a file's name could contain them.
 pub fn print_error(kind: &str, message: &dyn std::fmt::Display) {
     let kind = styled(&io::stderr(), style_of(kind), kind);
-    let _ = writeln!(io::stderr(), "{kind}: {}", printable(&program::named(&message.to_string())));
+    let line = format!("{kind}: {}\n", printable(&program::named(&message.to_string())));
+    // One write keeps the line whole beside those of other commands.
+    let _ = io::stderr().write_all(line.as_bytes());
+}
+
+/// Returns whether there is no node with this state directory, and then says so. The user has most
+/// likely mistaken the directory.
+pub fn note_missing_node(state: &Path) -> bool {
+    let is_missing = matches!(if_exists(state.symlink_metadata()), Ok(None));
+    if is_missing {
+        let path = state.parent().unwrap_or(state).display();
+        let note = format!("there is no node in `{path}`; name its data directory with --data-dir");
+        print_error("note", &note);
+    }
+    is_missing
 }
 
 /// Prints bytes as they are.

@@ -16,7 +16,7 @@ use compute_base::time::system_clock;
 use compute_batch::Session;
 use compute_interface::table::Heading::{Number, Text};
 use compute_interface::table::ListWriter;
-use compute_interface::terminal::{ExitStatus, print_one};
+use compute_interface::terminal::{ExitStatus, note_missing_node, print_one};
 
 #[derive(Subcommand)]
 pub enum ModelCommand {
@@ -56,6 +56,7 @@ pub fn main(command: ModelCommand, json: bool, session: &Session) -> anyhow::Res
     match command {
         ModelCommand::Add { model, name } => add(session, &model, name, json),
         ModelCommand::List => {
+            note_missing_node(&session.state);
             let mut table = ListWriter::new(json, &[Number("size"), Text("name")]);
             for record in models.list()? {
                 let size = HumanBytes(bytes_of(&record)).to_string();

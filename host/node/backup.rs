@@ -22,7 +22,7 @@ use crate::base::private_file;
 use crate::storage::if_exists;
 
 /// Files that the node builds again, and deliveries that it has not acknowledged.
-const LEFT_OUT: [&str; 3] = ["ledger.index", "proofs.names", "courier/partial"];
+const LEFT_OUT: [&str; 4] = ["ledger.index", "turns", "proofs.names", "courier/partial"];
 
 /// The second of these passes copies what has changed during the long first one.
 const PASSES_BEFORE_PAUSE: usize = 2;

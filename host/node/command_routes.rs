@@ -1,4 +1,5 @@
 //! The routes for a command without a running node. Each opens only the stores that it needs.
+//! Commands take turns with the tasks, the courier, the ledger and the price board.
 
 use std::sync::Arc;
 
@@ -9,44 +10,42 @@ use tokio::sync::watch;
 
 use super::token_data::TokenDataService;
 use super::{
-    LockedDataDir, NodeError, OpenNotice, Queues, empty_spool, open_courier, open_market,
-    open_prices, signer,
+    DataDir, LockedDataDir, Node, NodeError, OpenNotice, Queues, empty_spool, open_courier,
+    open_market, open_prices, signer,
 };
 use crate::base::time::system_clock;
 use crate::config::Config;
 use crate::courier::ClosedCourier;
+use crate::interface::in_turns::in_turns;
 use crate::interface::keys::KeyService;
 use crate::interface::pools::ServicePools;
 use crate::modules;
 use crate::prices::PriceService;
 use crate::slices::service::SliceService;
-use crate::storage::Reserve;
+use crate::storage::{Reserve, StoreTurns};
+
+const LEDGER: &str = "ledger";
 
 impl LockedDataDir {
     /// Opens the node and its tasks, and returns the routes of runs. No task runs meanwhile.
     pub fn run_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
-        Ok(self.open_slices(notify)?.routes())
+        let directory = self.directory.clone();
+        let node = self.open_node(None, notify)?;
+        in_turns(directory.turns("tasks"), directory.cache(), move || {
+            Ok(open_slices(&directory, &node)?.routes())
+        })
     }
 
-    /// Does the same for the routes about the data of tokens.
+    /// Returns the routes about the data of tokens. They need the directory alone.
     pub fn token_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
         let market = open_market(&self.directory, &self.directory.read_config()?)?;
         let runtimes = Arc::new(Runtimes::in_state(&self.directory.state()));
         // A killed node leaves its sessions and uploads there.
         empty_spool(&self.directory)?;
-        let slices = self.open_slices(notify)?;
+        let directory = self.directory.clone();
+        let slices = open_slices(&directory, &self.open_node(None, notify)?)?;
         let agents = AgentService::new(slices.clone(), runtimes);
         Ok(TokenDataService { slices, agents, market }.owner_routes())
-    }
-
-    fn open_slices(self, notify: fn(OpenNotice)) -> Result<SliceService, NodeError> {
-        let directory = self.directory.clone();
-        let node = self.open_node(None, notify)?;
-        let queues = Queues::open(&directory, &node, node.config.capacity(None), 0)?;
-        let pools = ServicePools::new(&node.config.serve, directory.cache(), node.reserve.clone());
-        // No request outlives the command.
-        let (_, stopping) = watch::channel(false);
-        Ok(node.slices(&queues, pools, stopping))
     }
 
     /// Opens the node, and returns the route of commands that change its modules.
@@ -57,7 +56,7 @@ impl LockedDataDir {
         Ok(routes.layer(Extension(Arc::new(node))))
     }
 
-    /// Returns the route of commands that change the node's key.
+    /// Returns the route of commands that change the node's key. It needs the directory alone.
     pub fn key_routes(self) -> Router {
         let routes = KeyService { keyring: self.keyring(), signer: None }.owner_routes();
         routes.layer(Extension(Arc::new(self.lock)))
@@ -65,25 +64,33 @@ impl LockedDataDir {
 
     /// Returns the route of commands to the courier, which each of them opens.
     pub fn courier_routes(self) -> Router {
-        let (directory, state) = (self.directory.clone(), self.directory.state());
-        let open = move || {
-            let signer = signer(&directory.keyring())?;
-            Ok(open_courier(&directory, signer, &directory.complete_config()?)?)
-        };
         let directory = self.directory.clone();
-        let open_market =
-            Arc::new(move || Ok(open_market(&directory, &directory.complete_config()?)?));
-        let routes = ClosedCourier { state, open: Arc::new(open), open_market }.owner_routes();
-        routes.layer(Extension(Arc::new(self.lock)))
+        // The closure takes all of `self`, and so keeps the directory locked.
+        let open = move || {
+            let signer = signer(&self.keyring())?;
+            Ok(open_courier(&self.directory, signer, &self.directory.complete_config()?)?)
+        };
+        let courier = ClosedCourier {
+            turns: directory.turns("courier"),
+            state: directory.state(),
+            cache: directory.cache(),
+            open: Box::new(open),
+            open_market: Box::new(move || {
+                let open = || open_market(&directory, &directory.complete_config()?);
+                Ok(directory.turns(LEDGER).take(open)?)
+            }),
+        };
+        courier.owner_routes()
     }
 
     /// Opens the market alone, and returns its routes.
     pub fn market_routes(self) -> Result<Router, NodeError> {
         let config = self.directory.complete_config()?;
-        let market = open_market(&self.directory, &config)?;
-        let keyring = self.keyring();
-        let service = MarketService::new(market, signer(&keyring)?, keyring, self.pools(&config));
-        Ok(service.routes().layer(Extension(Arc::new(self.lock))))
+        in_turns(self.directory.turns(LEDGER), self.directory.cache(), move || {
+            let market = open_market(&self.directory, &config)?;
+            let keyring = self.keyring();
+            Ok(MarketService::new(market, signer(&keyring)?, keyring, self.pools(&config)).routes())
+        })
     }
 
     fn pools(&self, config: &Config) -> ServicePools {
@@ -92,17 +99,32 @@ impl LockedDataDir {
     }
 
     /// Opens the price board alone, and returns its routes.
-    pub fn price_routes(self, notify: impl Fn(OpenNotice)) -> Result<Router, NodeError> {
+    pub fn price_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
         let config = self.directory.config()?;
-        let board = open_prices(&self.directory, &config, &notify);
-        let stored = self.directory.modules(&config);
-        let service = PriceService {
-            board: Arc::new(board),
-            pools: self.pools(&config),
-            clock: system_clock,
-            is_stored: Arc::new(move |digest| stored.contains(digest)),
-        };
-        // The directory stays locked as long as its routes exist.
-        Ok(service.routes().layer(Extension(Arc::new(self.lock))))
+        in_turns(self.directory.turns("prices"), self.directory.cache(), move || {
+            let board = open_prices(&self.directory, &config, &notify);
+            let stored = self.directory.modules(&config);
+            let service = PriceService {
+                board: Arc::new(board),
+                pools: self.pools(&config),
+                clock: system_clock,
+                is_stored: Arc::new(move |digest| stored.contains(digest)),
+            };
+            Ok(service.routes())
+        })
     }
+}
+
+impl DataDir {
+    fn turns<T: Send + Sync + 'static>(&self, store: &str) -> StoreTurns<T> {
+        StoreTurns::new(self.state().join("turns").join(store))
+    }
+}
+
+fn open_slices(directory: &DataDir, node: &Node) -> Result<SliceService, NodeError> {
+    let queues = Queues::open(directory, node, node.config.capacity(None), 0)?;
+    let pools = ServicePools::new(&node.config.serve, directory.cache(), node.reserve.clone());
+    // No request outlives the command.
+    let (_, stopping) = watch::channel(false);
+    Ok(node.slices(&queues, pools, stopping))
 }

@@ -1,11 +1,11 @@
 //! `DataDir`: the directory with everything that a node keeps. Reading needs no lock. Changing
-//! needs a `LockedDataDir`, which only one process can have.
+//! needs a `LockedDataDir`, which commands share, and a running node has alone.
 //!
 //! | path                            | content                                         |
 //! |---------------------------------|-------------------------------------------------|
 //! | `config.toml`                   | the settings                                    |
 //! | `price_board.*`                 | the price board                                 |
-//! | `cache/`                        | compiled code, and temporary files              |
+//! | `cache/`                        | compiled code, outputs, and temporary files     |
 //! | `state/proofs*`                 | finished proofs (`runner::proof_store`)         |
 //! | `state/accepted/`               | tasks (`tasks::store`)                          |
 //! | `state/courier/`                | bundles, credit and peers (`courier::store`)    |
@@ -22,13 +22,14 @@
 //! | `state/revoked/`                | hashes of revoked tokens (`node::tokens`)       |
 //! | `state/required/`               | what must not be missing (`node::required`)     |
 //! | `state/backup.lock`             | locked while a backup pauses the node (`pause`) |
-//! | `state/made`                    | files written for the owner (`made_files`)      |
+//! | `state/made-files/`             | files written for the owner (`made_files`)      |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
 //! | `state/split-tasks/`            | split jobs of clients (`split`)                 |
 //! | `state/node.sock`               | the owner's socket (`interface::client`)     |
 //! | `state/sessions/`               | paths of the sessions of `mcp` (`agents`)       |
 //! | `state/users.lock`              | the users of an agent's node (`commands::mcp`)  |
+//! | `state/turns/`                  | locks of the stores that commands take in turns |
 //! | `state/lock`, `state/cache.key` | the lock, and the secret of `cache/`            |
 
 use std::collections::HashSet;
@@ -40,10 +41,12 @@ use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use tempfile::TempDir;
+
 use super::{NodeError, OpenNotice};
 use crate::base::private_file::{self, CreatedFile};
 use crate::base::random::random_bytes;
-use crate::base::{node_files, pause};
+use crate::base::{file_lock, node_files, pause};
 use crate::config::{COMMENTED, Config};
 use crate::digest::MacKey;
 use crate::interface::client::SOCKET;
@@ -68,7 +71,13 @@ const MADE_BY_NODES: [&str; 5] = [LOCK, CACHE_KEY, "node.key", "keys", "courier"
 const STATE_DEPTH: usize = 3;
 
 /// Directories of stores that may hold millions of files. Each file is checked when it is opened.
-const CHECKED_WHEN_OPENED: [&str; 4] = ["bundles", "received", "archive", "files"];
+const CHECKED_WHEN_OPENED: [&str; 8] =
+    ["bundles", "received", "archive", "files", "made-files", "jobs", "bought", "completions"];
+
+/// A data directory often lies in a project, whose repository must not get the key. The second file
+/// protects it where the directory has a `.gitignore` of its own.
+const GIT_IGNORES: [(&str, &[u8]); 2] =
+    [(".gitignore", node_files::GIT_IGNORE), ("state/.gitignore", b"*\n")];
 
 /// A data directory, which need not exist yet.
 #[derive(Clone, Debug)]
@@ -76,13 +85,23 @@ pub struct DataDir {
     path: PathBuf,
     /// The config of this process. All its parts follow one, also if the file changes.
     config: Arc<OnceLock<Config>>,
+    /// Removes a [stand-in](Self::stand_in) after its last use.
+    _temporary: Option<Arc<TempDir>>,
 }
 
-/// A data directory that no other process can lock meanwhile.
+/// A data directory that no other process can have alone meanwhile.
 pub struct LockedDataDir {
     pub(super) directory: DataDir,
     pub(super) cache_key: MacKey,
     pub(super) lock: File,
+    pub(super) access: DirAccess,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum DirAccess {
+    /// Beside other commands. Each store has a lock of its own.
+    Shared,
+    Exclusive,
 }
 
 impl DataDir {
@@ -90,7 +109,19 @@ impl DataDir {
     pub fn new(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         node_files::protect(&path);
-        Self { path, config: Arc::default() }
+        Self { path, config: Arc::default(), _temporary: None }
+    }
+
+    /// Returns a temporary directory with the config and the price board of this one. There, a
+    /// command gets the answers of an empty node, and leaves nothing behind.
+    pub(crate) fn stand_in(&self) -> Result<Self, NodeError> {
+        let failed = |cause| self.failed(cause);
+        let mut config = self.config()?;
+        config.prices.file =
+            std::path::absolute(self.path.join(config.prices.file)).map_err(failed)?;
+        let temporary = Arc::new(tempfile::tempdir().map_err(failed)?);
+        let path = temporary.path().join("node");
+        Ok(Self { path, config: Arc::new(config.into()), _temporary: Some(temporary) })
     }
 
     pub fn path(&self) -> &Path {
@@ -235,28 +266,32 @@ impl DataDir {
         }
         let waiting = || notify(OpenNotice::Waiting { directory: self.path.clone() });
         wait_for(&prepared.lock, waiting).map_err(|cause| self.failed(cause))?;
-        self.locked(prepared)
+        self.locked(prepared, DirAccess::Exclusive)
     }
 
-    /// Locks the directory, and creates it if needed. Returns `None` while another process holds
-    /// it.
-    pub fn try_lock(&self) -> Result<Option<LockedDataDir>, NodeError> {
+    /// Locks the directory, and creates it if needed. Returns `None` while the lock of another
+    /// process excludes this access.
+    pub fn try_lock(&self, access: DirAccess) -> Result<Option<LockedDataDir>, NodeError> {
         self.make_private(&|_| {})?;
         let prepared = self.prepare().map_err(|cause| self.failed(cause))?;
-        match prepared.lock.try_lock() {
-            Ok(()) => self.locked(prepared).map(Some),
+        let locked = match access {
+            DirAccess::Shared => prepared.lock.try_lock_shared(),
+            DirAccess::Exclusive => prepared.lock.try_lock(),
+        };
+        match locked {
+            Ok(()) => self.locked(prepared, access).map(Some),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(cause)) => Err(self.failed(cause)),
         }
     }
 
     /// Checks the permissions of all files before any of them is opened.
-    fn locked(&self, prepared: PreparedDir) -> Result<LockedDataDir, NodeError> {
+    fn locked(&self, prepared: PreparedDir, access: DirAccess) -> Result<LockedDataDir, NodeError> {
         self.check_entries()
             .and_then(|()| pause::yield_to_backups(&self.state()))
             .map_err(|cause| self.failed(cause))?;
         let PreparedDir { cache_key, lock, .. } = prepared;
-        Ok(LockedDataDir { directory: self.clone(), cache_key, lock })
+        Ok(LockedDataDir { directory: self.clone(), cache_key, lock, access })
     }
 
     pub(super) fn check_entries(&self) -> io::Result<()> {
@@ -306,11 +341,13 @@ impl DataDir {
             Err(_) if config.exists() => false,
             Err(error) => return Err(error),
         };
-        let options = &mut OpenOptions::new();
-        let lock = private_file::open(
-            &state.join(LOCK),
-            options.write(true).create(true).truncate(false),
-        )?;
+        if !state.join(LOCK).exists() {
+            for (name, patterns) in GIT_IGNORES {
+                // An existing file stays, and a directory that is read-only needs none.
+                let _ = private_file::create(&self.path.join(name), patterns);
+            }
+        }
+        let lock = file_lock::open(&state.join(LOCK))?;
         let cache_key = cache_key(&state.join(CACHE_KEY))?;
         // The key lets its holder load code.
         private_file::check(&state.join(CACHE_KEY))?;
@@ -376,6 +413,11 @@ fn read_cache_key(path: &Path) -> io::Result<MacKey> {
 /// Reads or creates the secret. A file that holds no key is replaced; the only cost is to compile
 /// the modules again.
 fn cache_key(path: &Path) -> io::Result<MacKey> {
+    if let Ok(key) = read_cache_key(path) {
+        return Ok(key);
+    }
+    // Commands that start together need one secret to share their code.
+    let _lock = file_lock::hold(&path.with_extension("lock"))?;
     match read_cache_key(path) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => {}

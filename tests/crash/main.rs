@@ -6,6 +6,7 @@
 //! opens the store that is left, and checks it against all promises.
 
 mod backup;
+mod commands;
 mod ledger;
 mod market;
 mod nodes;

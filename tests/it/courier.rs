@@ -81,7 +81,7 @@ impl Side {
 
     /// Returns the node's secret key, for actions that only its owner could do.
     fn node_key(&self) -> NodeKey {
-        self.run("peer list").output();
+        self.key();
         Keyring::new(self.state()).node_key(SystemTime::now()).unwrap().0
     }
 

@@ -5,7 +5,7 @@ use std::os::unix::fs::FileExt as _;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use crate::support::{Ran, Workplace, blake3, plain_node};
+use crate::support::{Ran, Workplace, plain_node};
 
 /// BLAKE3 of 4 GiB of zeros (`head -c 4G /dev/zero | b3sum`).
 const FOUR_GIB_OF_ZEROS: &str = "7dde7c9fed144013fedbe2b0bbf2d82f004b60b589485851cdec29b27be408d7";
@@ -94,10 +94,10 @@ fn a_waiting_command_continues_when_the_first_one_dies() {
     for signal in [rustix::process::Signal::INT, rustix::process::Signal::KILL] {
         let here = Workplace::new();
         here.sparse("transcode.slice", 64 << 30);
-        here.file("inference.slice", "a tensor");
         let first = start(&here, "transcode.slice");
         wait_until_read(&first, 64 << 20);
-        let mut second = start(&here, "inference.slice");
+        let mut second = here.command(["key", "rotate"]);
+        let mut second = second.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         let mut note = String::new();
         let mut stderr = BufReader::new(second.stderr.take().unwrap());
         stderr.read_line(&mut note).unwrap();
@@ -108,7 +108,7 @@ fn a_waiting_command_continues_when_the_first_one_dies() {
         stderr.read_to_string(&mut rest).unwrap();
         let ran = Ran::from(second.wait_with_output().unwrap());
         assert_eq!(rest, "", "{signal:?}");
-        ran.is(0, &format!("{}  inference.slice\n", blake3("a tensor")), "");
+        assert!(ran.output().contains(&here.public_key()));
     }
 }
 

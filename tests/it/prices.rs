@@ -176,13 +176,13 @@ fn an_invalid_offer_is_refused_with_the_rule() {
         );
     }
     assert!(!here.path("node-data").exists(), "a refused command created the data directory");
+    price(&here, &format!("offer 1 --lane {module}")).output();
     let many = " --quantile p1".repeat(65);
     price(&here, &format!("bands {many}")).is(
         2,
         "",
         "error: 65 quantiles are too many for one request; request at most 64\n",
     );
-    price(&here, &format!("offer 1 --lane {module}")).output();
 }
 
 #[test]

@@ -85,7 +85,8 @@ const EXTRACTORS: [&str; 8] =
     ["Json<", ": Bytes", "Multipart", "Form<", "RawForm", ": String", ": Body", "Either<"];
 
 /// Files that read a body, and why.
-const READERS: [(&str, &str); 6] = [
+const READERS: [(&str, &str); 7] = [
+    ("interface/in_turns.rs", "a response to the command of this process"),
     ("interface/body.rs", "the one place"),
     ("interface/interim.rs", "it is passed on unread"),
     ("interface/body/drain.rs", "it is thrown away"),

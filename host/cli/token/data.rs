@@ -8,8 +8,8 @@ use crate::config::token_hashes;
 use crate::interface::client::BlockingClient;
 use crate::interface::terminal::print_one;
 use crate::job::Tenant;
-use crate::node::DataDir;
 use crate::node::token_data::{ForgetToken, ShowTokenData};
+use crate::node::{DataDir, DirAccess, LockedDataDir};
 
 #[derive(clap::Args)]
 pub struct ForgetArgs {
@@ -25,7 +25,11 @@ pub struct ForgetArgs {
 
 fn open(data_dir: &DataDir) -> anyhow::Result<BlockingClient> {
     let running = BlockingClient::running(&data_dir.state())?;
-    running.map_or_else(|| connect::api(data_dir, |locked| locked.token_routes(print_notice)), Ok)
+    let open_routes = |locked: LockedDataDir| locked.token_routes(print_notice);
+    running.map_or_else(
+        || connect::api(&connect::existing(data_dir)?, DirAccess::Exclusive, open_routes),
+        Ok,
+    )
 }
 
 pub fn forget(args: &ForgetArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
@@ -61,7 +65,9 @@ pub fn warn_of_inheritance(name: &str, data_dir: &DataDir) {
         return;
     }
     let read = || {
-        if BlockingClient::running(&data_dir.state())?.is_none() && data_dir.try_lock()?.is_none() {
+        if BlockingClient::running(&data_dir.state())?.is_none()
+            && data_dir.try_lock(DirAccess::Exclusive)?.is_none()
+        {
             bail!("another command uses the data directory");
         }
         Ok(open(data_dir)?.call(&ShowTokenData { name })?.inheritance(name))

@@ -11,6 +11,7 @@ use compute_folders::stamp::{ChangedWhileRead, RETRY_PAUSES};
 use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
 use compute_interface::event_stream::FollowingFile;
 use compute_interface::terminal::{ExitStatus, interrupted, print_error};
+use tokio::io::AsyncReadExt as _;
 
 use super::report::{NotSent, SendReport};
 use super::seal::Seal;
@@ -21,8 +22,9 @@ use crate::base::node_files::NodeFiles;
 use crate::base::process;
 use crate::events::{CourierEvent, listed};
 use crate::key::KeyName;
+use crate::routes::delegated::copy_of;
 use crate::routes::outbox::OutboxReply;
-use crate::send::SentFile;
+use crate::send::{SendError, SentFile};
 use crate::wire::{BundleName, Sender};
 use compute_interface::exclude::ExcludePatterns;
 
@@ -206,6 +208,9 @@ impl SendSession<'_> {
         if let Some(seal) = &self.seal {
             bundle = seal.around(bundle, &mut request).map_err(NotSent::Carrier)?;
         }
+        if source.is_pipe() {
+            bundle = self.read_pipe(bundle).map_err(NotSent::Carrier)?;
+        }
         let reply = self.upload(request.clone(), bundle).map_err(|mut error| {
             if self.report.is_list {
                 error = error.context(format!("cannot send `{}`", source.path.display()));
@@ -219,6 +224,19 @@ impl SendSession<'_> {
         })?;
         self.report.sent(source, &request, &reply.ok_or(NotSent::Interrupted)?);
         Ok(())
+    }
+
+    /// Reads a pipe to its end before this process opens the store. Otherwise other commands would
+    /// wait for the pipe's writer, which may be one of them.
+    fn read_pipe(&mut self, pipe: FollowingFile) -> anyhow::Result<FollowingFile> {
+        let carrier = opened(&mut self.carrier, self.node, &self.arguments)?;
+        if !matches!(carrier.client, NodeClient::InProcess(_)) {
+            return Ok(pipe);
+        }
+        let max = (self.node.settings)()?.bundle_bytes_max;
+        let copy = carrier.runtime.block_on(copy_of(pipe.take(max + 1), &self.node.cache))?;
+        ensure!(copy.metadata()?.len() <= max, SendError::TooLarge { max });
+        Ok(Box::new(tokio::fs::File::from_std(copy)))
     }
 
     /// Returns `None` after a signal.

@@ -103,6 +103,10 @@ impl BundleSource {
         Ok(Self { path: path.to_owned(), name, kind })
     }
 
+    pub const fn is_pipe(&self) -> bool {
+        matches!(self.kind, BundleSourceKind::Pipe)
+    }
+
     /// Opens the file, or packs the folder into a temporary file.
     pub fn read(
         &self,

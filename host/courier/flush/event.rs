@@ -92,3 +92,19 @@ pub struct Summary {
     pub superseded: u64,
     pub interrupted: bool,
 }
+
+impl Summary {
+    /// Adds the work of an `earlier` flush that this one has continued. An export counts all of its
+    /// receipts again.
+    pub(crate) const fn after(self, earlier: &Self) -> Self {
+        Self {
+            forwarded: self.forwarded + earlier.forwarded,
+            forwarded_bytes: self.forwarded_bytes + earlier.forwarded_bytes,
+            credit: self.credit.saturating_add(earlier.credit),
+            attempts: self.attempts + earlier.attempts,
+            failures: self.failures + earlier.failures,
+            dead_lettered: self.dead_lettered + earlier.dead_lettered,
+            ..self
+        }
+    }
+}

@@ -165,6 +165,7 @@ fn removable_media_carry_bundles_and_acknowledgements() {
 #[test]
 fn rewards_says_when_there_are_none() {
     let side = Side::new();
+    side.key();
     assert!(side.run("rewards").output().starts_with("no rewards yet"));
     assert_eq!(side.credit(), (0, 0));
 }
