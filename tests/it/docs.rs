@@ -11,7 +11,7 @@ use crate::support::{Ran, Workplace, blake3, precompiled_node, require, reserve_
 
 /// Pages whose `sh` blocks run here, except for `cargo test`. `docs/tutorial.md` and
 /// `examples/programs/README.md` have their own tests.
-const DOCUMENTS: [&str; 12] = [
+const DOCUMENTS: [&str; 13] = [
     "README.md",
     "docs/audio.md",
     "docs/design/metering.md",
@@ -22,6 +22,7 @@ const DOCUMENTS: [&str; 12] = [
     "docs/modules.md",
     "docs/prices.md",
     "docs/proofs.md",
+    "docs/scripting.md",
     "docs/wasi.md",
     "host/sandbox/README.md",
 ];
