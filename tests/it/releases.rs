@@ -306,3 +306,27 @@ fn a_search_resumes_from_a_corpus_of_b22c2adf() {
     let ran = here.run(&format!("{compare} --search=1 --corpus search/corpus"));
     assert!(ran.code == 1 && ran.stdout.contains("difference-abcfe76e6ab9"), "{ran:?}");
 }
+
+/// The proof of `a` is in the database, and those of `b` and `c` are in `proofs.recent`.
+#[test]
+fn the_last_commands_of_0_6_0_keep_their_proofs_and_files() {
+    for is_cut in [false, true] {
+        let here = written_by("b22c2adf-commands");
+        let recent = here.path("node-data/state/proofs.recent");
+        if is_cut {
+            let bytes = std::fs::read(&recent).unwrap();
+            here.file(&recent, &bytes[..bytes.len() * 3 / 4]);
+        }
+        assert_eq!(here.run("fsck").code, i32::from(is_cut));
+        let listed = here.run("list --json");
+        assert_eq!(listed.stderr.contains("damaged or incomplete"), is_cut, "{listed:?}");
+        let names = Vec::from_iter(listed.json().iter().map(|run| run["file_name"].clone()));
+        assert_eq!(names, ["c", "b", "a"][is_cut.into()..]);
+        assert!(!recent.exists() && !recent.with_extension("names").exists());
+        assert_eq!(printed(&here, "logs out/b.proof"), "hi\n");
+
+        here.file("a", "changed");
+        let ran = here.run("run hi.wat a b --out out --json").json();
+        assert_eq!([&ran[0]["source"], &ran[1]["source"]], ["run", "store"]);
+    }
+}

@@ -133,6 +133,10 @@ fn nobody_waits_for_the_writer_of_a_bundle() {
 fn first_commands_make_one_key_and_compile_once() {
     let here = workplace();
     (0..16).for_each(|number| drop(here.file(format!("{number}"), format!("{number}"))));
+    // The optimising compiler takes so long for this module that the commands overlap.
+    here.config("modules.tiering = false");
+    let words = std::fs::read(root().join("guest-workloads/dist/word-count-rust.wasm")).unwrap();
+    here.file("words.wasm", words);
     let stored_codes = Arc::new(AtomicUsize::new(0));
     let counted = stored_codes.clone();
     // Code gets its time before it gets its name.
@@ -142,7 +146,7 @@ fn first_commands_make_one_key_and_compile_once() {
         counted.fetch_add(file.to_str()?.contains("/cache/.new-").into(), Ordering::Relaxed);
         None
     };
-    let run_all = || at_once(&here, |number| format!("run copy.wat {number} --out out"));
+    let run_all = || at_once(&here, |number| format!("run words.wasm {number} --out out"));
     let all = intercept(&[libc::SYS_utimensat], count, run_all).unwrap();
     assert!(all.iter().all(|ran| ran.code == 0), "{all:?}");
     assert_eq!(stored_codes.load(Ordering::Relaxed), 1);
