@@ -21,7 +21,6 @@ pub mod shared;
 use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
@@ -35,7 +34,7 @@ pub use self::migration::FormerLayout;
 use self::range::RecordRange;
 use self::recovery::{LOSS_KEY, Recovered};
 use super::group_commit::GroupCommit;
-use super::health::{DiskWatch, StoreHealth};
+use super::health::{DiskWatch, FirstFailure, StoreHealth};
 use super::{StorageError, reserve, warn};
 use crate::pause;
 
@@ -53,9 +52,7 @@ pub struct Database {
     index: Mutex<SledIndex>,
     flushed: Mutex<Change>,
     flushes: GroupCommit<()>,
-    /// The first failure. Linux reports a failed write only once, so all later writes must fail
-    /// until the database is reopened.
-    failure: Mutex<Option<Arc<StorageError>>>,
+    failure: FirstFailure,
     watch: DiskWatch,
     rebuilds: AtomicU64,
     _lock: File,
@@ -90,7 +87,7 @@ impl Database {
             index: Mutex::new(index),
             flushed: Mutex::default(),
             flushes: GroupCommit::default(),
-            failure: Mutex::default(),
+            failure: FirstFailure::default(),
             watch: DiskWatch::default(),
             rebuilds: AtomicU64::new((was_rebuilt && !is_new).into()),
             _lock: lock,
@@ -125,17 +122,16 @@ impl Database {
         let (mut end, mut writer) = (self.end.lock(), self.writer.lock());
         let mut index = self.index.lock();
         index.close();
-        let recovered = Recovered::from_disk(&self.path).map_err(Arc::new).map_err(|error| {
-            *self.failure.lock() = Some(error.clone());
-            StorageError::Shared(error)
-        })?;
+        let recovered = match Recovered::from_disk(&self.path) {
+            Ok(recovered) => recovered,
+            Err(error) => return self.failure.reset(Err(error)),
+        };
         let latest = Change { epoch: writer.latest.epoch + 1, number: 0 };
         *writer = LogWriter { log: recovered.log, latest, postponed_at: 0 };
         (*end, *index) = (recovered.end, recovered.index);
         self.rebuilds.fetch_add(recovered.was_rebuilt.into(), Ordering::Relaxed);
         *self.flushed.lock() = latest;
-        *self.failure.lock() = None;
-        Ok(())
+        self.failure.reset(Ok(()))
     }
 
     /// Describes the batches that both copies have lost, until [`Database::accept_loss`].
@@ -153,17 +149,17 @@ impl Database {
 
     /// Marks the database as failed: all later changes fail until it is reopened.
     pub fn fail(&self, error: StorageError) -> StorageError {
-        StorageError::Shared(self.failure.lock().get_or_insert_with(|| error.into()).clone())
+        self.failure.record(error)
     }
 
     /// Returns whether the database must be reopened.
     pub fn has_failed(&self) -> bool {
-        self.failure.lock().is_some()
+        self.check().is_err()
     }
 
     /// Returns the error if the database has failed.
     pub fn check(&self) -> Result<(), StorageError> {
-        self.failure.lock().clone().map_or(Ok(()), |error| Err(StorageError::Shared(error)))
+        self.failure.check()
     }
 
     /// Never waits for the disk.

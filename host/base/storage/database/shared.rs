@@ -31,7 +31,7 @@ use super::log::BatchLog;
 use super::migration::{self, FormerLayout};
 use super::recovery::{self, LOSS_KEY, Recovered};
 use super::{is_log_sparse, of_store, warn_of_loss};
-use crate::storage::health::{DiskWatch, StoreHealth};
+use crate::storage::health::{DiskWatch, FirstFailure, StoreHealth};
 use crate::storage::{StorageError, reserve, warn};
 use crate::{file_lock, pause, private_file};
 
@@ -60,8 +60,7 @@ pub struct SharedDatabase<S> {
     path: PathBuf,
     /// The index file of the last read or write, with its cache.
     blocks: Mutex<Option<Arc<BlockFile>>>,
-    /// The first failure of a write. All later writes fail until the database is reopened.
-    failure: Mutex<Option<Arc<StorageError>>>,
+    failure: FirstFailure,
     /// The length of the log at the last failed compaction.
     postponed_at: AtomicU64,
     watch: DiskWatch,
@@ -83,7 +82,7 @@ impl<S: RecordSchema> SharedDatabase<S> {
         let database = Self {
             path: path.to_owned(),
             blocks: Mutex::default(),
-            failure: Mutex::default(),
+            failure: FirstFailure::default(),
             postponed_at: AtomicU64::new(0),
             watch: DiskWatch::default(),
             rebuilds: AtomicU64::new(0),
@@ -122,7 +121,8 @@ impl<S: RecordSchema> SharedDatabase<S> {
         pause::wait_for_backup();
         let _lock = self.lock()?;
         self.check()?;
-        let (mut records, result) = self.begin(change).map_err(|error| self.fail(error))?;
+        let (mut records, result) =
+            self.begin(change).map_err(|error| self.failure.record(error))?;
         self.commit(&mut records)?;
         self.compact_if_sparse(records);
         Ok(result)
@@ -150,13 +150,12 @@ impl<S: RecordSchema> SharedDatabase<S> {
         if self.check().is_ok() || reserve::shortage(&self.path).is_some() {
             return self.check().map(|()| false);
         }
-        *self.failure.lock() = self.scrub().err().map(Arc::new);
-        self.check().map(|()| true)
+        self.failure.reset(self.scrub()).map(|()| true)
     }
 
     /// Returns the error if the database has failed.
     pub fn check(&self) -> Result<(), StorageError> {
-        self.failure.lock().clone().map_or(Ok(()), |error| Err(StorageError::Shared(error)))
+        self.failure.check()
     }
 
     /// Never waits for the disk.
@@ -167,10 +166,6 @@ impl<S: RecordSchema> SharedDatabase<S> {
 
     pub fn path(&self) -> &Path {
         &self.path
-    }
-
-    fn fail(&self, error: StorageError) -> StorageError {
-        StorageError::Shared(self.failure.lock().get_or_insert_with(|| error.into()).clone())
     }
 
     fn latest(&self) -> io::Result<(TreeIndex<S>, LogEnd)> {
@@ -268,7 +263,7 @@ impl<S: RecordSchema> SharedDatabase<S> {
             records.log.synced = records.log.bytes;
             records.confirm(&self.path)
         };
-        self.watch.during(commit).map_err(|cause| self.fail(of_store(&self.path)(cause)))
+        self.watch.during(commit).map_err(|cause| self.failure.record(of_store(&self.path)(cause)))
     }
 
     fn compact_if_sparse(&self, records: Transaction<S>) {
