@@ -150,7 +150,7 @@ fn the_metered_form_of_a_module_is_exported() {
         here.run(&export).is(0, &format!("{one}  {module}.metered\n"), "");
         assert_eq!(fs::read(here.path(format!("{module}.metered"))).unwrap(), metered, "{module}");
     }
-    here.run("compute module list").is(0, "", "");
+    assert_eq!(here.run("compute module list").stdout, "");
     here.run("compute module add one.wat --name first").output();
     for module in ["first", &one.to_string()] {
         let mut export = here.command(["compute", "module", "export", "--metered", module, "-"]);

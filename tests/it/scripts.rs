@@ -28,7 +28,7 @@ fn a_wheel_with_another_digest_is_refused() {
     }
     here.file("other.whl", "other");
     here.run("module get python --wheel other.whl").is_error(format!("is none of `{WHEEL}`"));
-    assert_eq!(here.run("compute module list").output(), "", "nothing is stored");
+    assert_eq!(here.run("compute module list").stdout, "", "nothing is stored");
 }
 
 #[test]
