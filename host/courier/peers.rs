@@ -43,7 +43,10 @@ pub enum PeersError {
         shows the keys"
     )]
     NoSuchKey(PublicKey),
-    #[error("no peer has the name `{0}`; `node courier peer list` shows the names")]
+    #[error(
+        "no peer has the name `{0}`; `node courier peer list` shows the names, and `node courier \
+        peer add {0} INVITATION` adds a node that has run `node courier invite`"
+    )]
     NoSuchName(KeyName),
     #[error(
         "the list has {PEERS_MAX} peers, which is the maximum; remove unused ones with `node \

@@ -74,4 +74,5 @@ fn a_flush_without_a_peer_leads_to_an_invitation() {
     let ran = here.run("compute courier flush");
     let is_advised = |command| ran.stderr.contains(command);
     assert!(ran.code == 1 && is_advised("courier invite") && is_advised("peer add"), "{ran:?}");
+    here.run("courier peer default bob").is_error("courier invite");
 }
