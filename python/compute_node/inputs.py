@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import os
 import posixpath
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NamedTuple
@@ -25,6 +26,8 @@ OF_SYSTEMS = {
 # The file by which a node's data directory is recognised, and the entries that belong to the node.
 NODE_KEY = "state/node.key"
 OF_NODES = ("state", "cache", "config.toml", "price_board.bin", "price_board.journal")
+# A `.gitignore` there with other bytes is the user's own file: host/base/node_files.rs.
+GIT_IGNORE = b"/.gitignore\n/cache\n/config.toml\n/price_board.*\n/state\n"
 
 
 class InputFile(NamedTuple):
@@ -45,8 +48,12 @@ class InputFilter:
         self.of_nodes: set[str] = set()
         self.left_out: dict[str, set[str]] = {}
 
-    def protect(self, data_directory: str) -> None:
+    def protect(self, data_directory: str, read: Callable[[str], bytes]) -> None:
         self.of_nodes.update(posixpath.join(data_directory, name) for name in OF_NODES)
+        git_ignore = posixpath.join(data_directory, ".gitignore")
+        with suppress(OSError):
+            if read(git_ignore) == GIT_IGNORE:
+                self.of_nodes.add(git_ignore)
 
     def leave_out(self, path: str, reason: str) -> bool:
         self.left_out.setdefault(reason, set()).add(path)
@@ -140,7 +147,7 @@ def walk(top: Path, out: FileName | None, filter: InputFilter) -> Iterator[Input
     while waiting:
         above = waiting.pop()
         if os.path.isfile(top / above / NODE_KEY):
-            filter.protect(above)
+            filter.protect(above, lambda path: (top / path).read_bytes())
         directories = []
         for entry in sorted(os.scandir(top / above), key=lambda entry: entry.name):
             path = posixpath.join(above, entry.name)

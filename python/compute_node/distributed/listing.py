@@ -99,7 +99,7 @@ def match(pattern: Folder, out: Folder, filter: InputFilter) -> tuple[str, dict[
     }
     for key in files:
         if f"/{key}".endswith(f"/{NODE_KEY}"):
-            filter.protect(key.removesuffix(NODE_KEY))
+            filter.protect(key.removesuffix(NODE_KEY), lambda path: fs.cat_file(f"{root}/{path}"))
     taken = {}
     for key, info in files.items():
         if not all(takes(*entry) for entry in entries_to(key)):
