@@ -94,6 +94,24 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Counts the attempt that an event reports.
+    pub(crate) fn count(&mut self, event: &FlushEvent) {
+        match event {
+            FlushEvent::Forwarded { bytes, credit, .. } => {
+                self.attempts += 1;
+                self.forwarded += 1;
+                self.forwarded_bytes += bytes;
+                self.credit = self.credit.saturating_add(*credit);
+            }
+            FlushEvent::Failed { .. } | FlushEvent::DeadLettered { took_us: Some(_), .. } => {
+                self.attempts += 1;
+                self.failures += 1;
+            }
+            _ => {}
+        }
+        self.dead_lettered += u64::from(matches!(event, FlushEvent::DeadLettered { .. }));
+    }
+
     /// Adds the work of an `earlier` flush that this one has continued. An export counts all of its
     /// receipts again.
     pub(crate) const fn after(self, earlier: &Self) -> Self {

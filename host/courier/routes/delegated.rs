@@ -79,14 +79,22 @@ impl<'a, R: Fn(CourierEvent)> DelegatedCommand<'a, R> {
     /// Passes on each reply at once. Returns false if the other process has interrupted a flush.
     async fn follow_live(&mut self, request: &CourierCommand) -> anyhow::Result<bool> {
         let mut is_done = true;
+        // A killed process sends no summary, so the events are counted too.
+        let mut work = Summary::default();
         let followed = follow(self.directory, request, self.open_copy()?, |event| match event {
             CourierEvent::Flushed(summary) if summary.interrupted => {
-                self.earlier = summary.after(&self.earlier);
+                work = summary;
                 is_done = false;
+            }
+            CourierEvent::Flush(event) => {
+                work.count(&event);
+                self.reply(CourierEvent::Flush(event));
             }
             event => self.reply(event),
         });
-        followed.await?;
+        let followed = followed.await;
+        self.earlier = work.after(&self.earlier);
+        followed?;
         Ok(is_done)
     }
 

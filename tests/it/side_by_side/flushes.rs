@@ -66,7 +66,8 @@ fn a_second_flush_keeps_its_deadline_and_outlives_the_first() {
         let ran = second.end();
         let summary = ran.json().pop().unwrap();
         assert!(ran.code == 0 && summary["forwarded"] == 1, "{ran:?}");
-        assert!(signal == Signal::KILL || summary["failures"] != 0, "{ran:?}");
+        // The first failure was read before the signal.
+        assert_eq!(summary["failures"], 1 + ran.stdout.matches("\"failed\"").count(), "{ran:?}");
     }
 }
 
