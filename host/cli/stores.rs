@@ -7,6 +7,7 @@ use serde_json::json;
 
 use super::{ExitStatus, print_error, print_notice, print_one};
 use crate::base::time::millis;
+use crate::courier::store::CourierStore;
 use crate::interface::figures::{bytes, counted};
 use crate::node::{DataDir, DirAccess};
 use crate::storage::RequiredFile;
@@ -64,7 +65,13 @@ pub fn backup(args: &BackupArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatu
         let why = "it is missing, or its path in the config is not below the data directory";
         print_error("warning", &format_args!("`{}` is not copied: {why}", file.display()));
     }
-    let problems = DataDir::new(&args.directory).check_stores();
+    let copy = DataDir::new(&args.directory);
+    // The check reports a store that cannot be read.
+    if CourierStore::relies_on_inbox(&copy.state()).unwrap_or(false) {
+        let pruned = "after `node courier prune`, some received files are only in the inbox";
+        print_error("warning", &format_args!("{pruned}, which is not copied; back it up too"));
+    }
+    let problems = copy.check_stores();
     let object = json!({
         "directory": to.to_string(),
         "files": copied.files,

@@ -45,6 +45,7 @@ const KEYS: &[(&str, &[&str])] = &[
             "destination",
             "listen",
             "inbox",
+            "private_files",
             "bundle_bytes_max",
             "pending_max",
             "pending_bytes_max",

@@ -19,6 +19,7 @@ use super::events::{
     CourierEvent, SendStatus, acknowledged, received_bundle, report_notices, rewards,
 };
 use super::find::{FindError, MatchedItem, find, find_if};
+use super::increments::HeldFolder;
 use super::prune::prune;
 use super::send::{BundleUpload, SentBundle};
 use super::store::{FsckReport, ReceivedFolder, StoredIncrement, SubmitResult};
@@ -148,23 +149,31 @@ fn find_received(
     match find_if(courier, &id, is_stored)? {
         Some(MatchedItem::Received(carrier, id, received)) => {
             if let Some(folder) = ReceivedFolder::of(&carrier, &received) {
-                if let Some((inbox, peer)) =
-                    courier.inbox.as_ref().zip(courier.peers().of_key(&carrier))
-                {
-                    let path = std::path::absolute(inbox.path.join(peer.name.as_str()))?;
+                let peers = courier.peers();
+                if let Some((inbox, peer)) = courier.inbox_path().zip(peers.of_key(&carrier)) {
+                    let path = std::path::absolute(inbox.join(peer.name.as_str()))?;
                     reply(CourierEvent::InboxOfPeer { path: path.into() });
                 }
-                for StoredIncrement { span, bundle, is_pruned, .. } in
-                    courier.held_increments(&folder)?
-                {
-                    reply(CourierEvent::Increment { id: span.last, bundle, is_pruned });
-                }
+                let increments = block_in_place(|| {
+                    courier.with_folder(folder, None, |held| held.reload().map(|()| listed(held)))
+                })?;
+                increments.into_iter().for_each(&mut reply);
             }
             reply(CourierEvent::Received(received_bundle(courier, carrier, id, received)?));
             Ok(())
         }
         _ => Err(not_received(&id)),
     }
+}
+
+fn listed(held: &HeldFolder<'_>) -> Vec<CourierEvent> {
+    let event = |(&id, increment): (&u64, &StoredIncrement)| CourierEvent::Increment {
+        id,
+        bundle: increment.bundle,
+        is_pruned: increment.is_pruned,
+        merged: held.records.history.merged(id).cloned(),
+    };
+    held.records.increments.iter().map(event).collect()
 }
 
 fn not_received(id: &IdPrefix) -> anyhow::Error {
@@ -223,7 +232,10 @@ async fn check(
     let (courier, is_cancelled) = (courier.clone(), Arc::new(AtomicBool::new(false)));
     let check = {
         let is_cancelled = is_cancelled.clone();
-        move || courier.store.check(|| is_cancelled.load(Ordering::Relaxed))
+        move || {
+            let mut report = courier.store.check(|| is_cancelled.load(Ordering::Relaxed))?;
+            courier.store.check_inbox(courier.inbox_path(), &mut report).map(|()| report)
+        }
     };
     tokio::select! {
         checked = blocking(check) => Ok(checked??),

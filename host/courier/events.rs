@@ -5,11 +5,12 @@ use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use compute_folders::SentFolder;
+use compute_folders::{MergedEntries, SentFolder};
 use serde::{Deserialize, Serialize};
 
 use super::store::{
-    ArchivedAck, CourierStoreError, CreditTotals, DeliveryNotice, FsckReport, Received,
+    ArchivedAck, CourierStoreError, CreditTotals, DeliveryNotice, FsckReport, InboxConflicts,
+    Received,
 };
 use super::wire::{BundleName, FileAttributes, Receipt, ReceiptId, Sender};
 use super::{Courier, FlushEvent, Peer, Summary};
@@ -44,6 +45,9 @@ pub enum CourierEvent {
         id: u64,
         bundle: Blob,
         is_pruned: bool,
+        /// The entries that the inbox has, unless it has all.
+        #[serde(default)]
+        merged: Option<MergedEntries>,
     },
     /// The directory in which that folder has copies of pruned content.
     InboxOfPeer {
@@ -54,7 +58,7 @@ pub enum CourierEvent {
         bytes: u64,
         name: Option<BundleName>,
     },
-    /// Files of one directory in `.kept`.
+    /// Files of one directory in `.kept` or `.versions`.
     PrunedFiles {
         path: String,
         files: u64,
@@ -159,6 +163,9 @@ pub struct ReceivedBundle {
     /// Reason why a bundle that is meant for the inbox is not there.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inbox_problem: Option<String>,
+    /// The receiver's edits that the bundle has moved to `.kept`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflicts: Option<InboxConflicts>,
 }
 
 impl ReceivedBundle {
@@ -169,6 +176,12 @@ impl ReceivedBundle {
             (false, false) => Some("superseded"),
             (false, true) => None,
         }
+    }
+
+    /// Returns what lists say about the bundle and the inbox.
+    pub fn inbox_notes(&self) -> impl Iterator<Item = String> {
+        let problem = self.inbox_problem.iter().map(|it| format!("not in the inbox: {it}"));
+        problem.chain(self.conflicts.iter().map(|it| format!("conflict: {it}")))
     }
 }
 
@@ -181,6 +194,8 @@ pub struct PruneTotals {
     pub only_copy_bytes: u64,
     pub has_inbox: bool,
     pub dry_run: bool,
+    #[serde(default)]
+    pub versions: bool,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -266,6 +281,7 @@ pub(super) fn received_bundle(
         is_increment: received.increment.is_some(),
         attributes,
         inbox_problem: courier.inbox_problem(&carrier, &id)?,
+        conflicts: courier.store.conflicts(&carrier, &id)?,
     })
 }
 

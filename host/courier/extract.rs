@@ -7,21 +7,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::Context as _;
-use compute_folders::attributes::create_file;
+use compute_folders::attributes::{PrivateAccess, create_file};
 use compute_folders::{ExtractError, ExtractResult};
 use tempfile::TempDir;
 
 use crate::base::private_file;
 use crate::digest::{Digest, Hasher};
-use crate::file_tree::PinnedDirectory;
+use crate::file_tree::{PinnedDirectory, TEMPORARY};
 use crate::key::{NodeKey, PublicKey};
 use crate::proof::Blob;
 use crate::sealed::SealedHeader;
 use crate::unpack::{truncated, unpack};
 use crate::wire::{BundleName, FileAttributes, ReceiptId};
-
-/// Beginning of the names of temporary directories.
-pub const TEMPORARY: &str = ".node-";
 
 /// Bytes per read of a bundle.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -102,6 +99,7 @@ impl BundledFile {
         self,
         above: &PinnedDirectory,
         attributes: FileAttributes,
+        access: PrivateAccess,
         mut reserve: impl FnMut(u64) -> anyhow::Result<()>,
     ) -> ExtractResult<ExtractedFile<'_>> {
         let new =
@@ -114,15 +112,17 @@ impl BundledFile {
                 false => Err(truncated()),
             };
             let bundle = self.bundle.display();
-            unpack(&mut content, name.file_name(), directory, reserve).map_err(|error| {
-                error.at(format!("its folder cannot be unpacked; the bundle is `{bundle}`"))
-            })?;
+            unpack(&mut content, name.file_name(), directory, access, reserve).map_err(
+                |error| {
+                    error.at(format!("its folder cannot be unpacked; the bundle is `{bundle}`"))
+                },
+            )?;
             // The end of the bundle is behind that of the archive.
             io::copy(&mut content, &mut io::sink()).map_err(ExtractError::of_content)?;
             rustix::fs::syncfs(&directory.0).map_err(io::Error::from)?;
         } else {
             reserve(self.bundle_bytes).map_err(ExtractError::Quota)?;
-            let file = create_file(path, attributes, |file| io::copy(&mut content, file));
+            let file = create_file(path, attributes, access, |file| io::copy(&mut content, file));
             file.map_err(ExtractError::of_content)?.sync_all()?;
         }
         Ok(new)

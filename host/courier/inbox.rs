@@ -5,25 +5,28 @@
 //! 3. `directory` gives it its name, and the record is removed.
 //! 4. After a failure or a crash, [`Courier::publish_waiting`] finds the record.
 //!
-//! `folder` merges increments instead, file by file.
+//! `folder` merges increments instead, file by file. `mark` notices an inbox that has lost them.
 
 mod space;
 mod directory;
+mod mark;
 mod folder;
 
 use std::collections::HashSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use compute_folders::ExtractResult;
+use compute_folders::staging::StagingArea;
+use compute_folders::{ExtractResult, FolderReport, IncrementSpan};
 use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
-use self::directory::InboxDirectory;
 pub use self::directory::kept_prefix;
 use self::folder::FolderPublisher;
+use self::mark::InboxLocation;
+pub use self::mark::{MarkedInbox, name_of};
 use self::space::InboxSpace;
 use super::Courier;
 use super::extract::BundledFile;
@@ -34,8 +37,7 @@ use crate::base::blocking::blocking;
 use crate::base::text::printable;
 use crate::key::{KeyName, NodeKey, PublicKey};
 
-/// Directories of replaced and of unfinished files. No peer's name begins with a dot.
-pub const KEPT: &str = ".kept";
+/// Directory of unfinished files. No peer's name begins with a dot.
 const STAGING: &str = ".staging";
 
 const NO_PEER: &str = "its carrier is no longer a peer; use `node courier save`";
@@ -52,8 +54,7 @@ const REST_TO_WORK: u32 = 10;
 const CAUSE_CHARS_MAX: usize = 400;
 
 pub struct CourierInbox {
-    pub path: PathBuf,
-    state: PathBuf,
+    location: InboxLocation,
     space: InboxSpace,
     /// Files that are being published: at most one for each delivery slot and each retry.
     busy: Mutex<HashSet<(KeyName, CourierFileId)>>,
@@ -84,8 +85,7 @@ impl Courier {
     pub fn set_inbox(&mut self, path: PathBuf, state: PathBuf, reserve_bytes: u64) {
         self.inbox = Some(CourierInbox {
             space: InboxSpace::new(&path, &self.settings, reserve_bytes),
-            path,
-            state,
+            location: InboxLocation { path, state, marking: Mutex::default() },
             busy: Mutex::default(),
             released: Condvar::new(),
             pruning: RwLock::default(),
@@ -95,8 +95,42 @@ impl Courier {
 
     /// Creates the inbox if one is named, or tells why it cannot be used.
     pub fn create_inbox(&self) -> anyhow::Result<()> {
-        let Some(inbox) = &self.inbox else { return Ok(()) };
-        InboxDirectory::open(&inbox.path, &inbox.state).map(drop)
+        self.open_inbox().map(drop)
+    }
+
+    pub(crate) fn open_inbox(&self) -> anyhow::Result<Option<MarkedInbox<'_>>> {
+        self.inbox.as_ref().map(|inbox| MarkedInbox::open(self, &inbox.location)).transpose()
+    }
+
+    pub(crate) fn inbox_path(&self) -> Option<&Path> {
+        self.inbox.as_ref().map(|inbox| inbox.location.path.as_path())
+    }
+
+    /// Returns the report about a folder, and whether a complete increment waits for the inbox.
+    pub(crate) fn report_on(
+        &self,
+        folder: ReceivedFolder,
+        arrived: IncrementSpan,
+    ) -> Result<(FolderReport, bool), CourierStoreError> {
+        // The merge has recorded why the inbox cannot be used.
+        let marked = self.open_inbox().ok().flatten();
+        self.with_folder(folder, Some(arrived), |held| {
+            if let Some(marked) = &marked {
+                marked.attach(held)?;
+            }
+            held.report()
+        })
+    }
+
+    /// Compares the inbox with each folder that is in doubt, so that the log has its losses.
+    fn settle_doubts(&self, is_stopping: impl Fn() -> bool) -> anyhow::Result<()> {
+        let Some(marked) = self.open_inbox()? else { return Ok(()) };
+        for (folder, record) in self.store.pruned_folders()? {
+            if record.doubt.is_some() && !is_stopping() {
+                self.with_folder(folder, None, |held| marked.attach(held))?;
+            }
+        }
+        Ok(())
     }
 
     /// Returns the record to store with a new bundle, if there is an inbox.
@@ -139,6 +173,11 @@ impl Courier {
 
     pub(crate) fn publish_waiting(&self, pass: InboxPass, is_stopping: impl Fn() -> bool) {
         let Some(inbox) = &self.inbox else { return };
+        if pass == InboxPass::All
+            && let Err(error) = self.settle_doubts(&is_stopping)
+        {
+            tracing::error!("cannot check the inbox: {error:#}");
+        }
         let (mut last, mut merged) = (None, HashSet::new());
         while !is_stopping() {
             match self.store.next_unpublished(last) {
@@ -194,9 +233,10 @@ impl Courier {
         };
         if let Some(folder) = ReceivedFolder::of(carrier, &received) {
             if merged.insert(folder) {
+                let marked = MarkedInbox::open(self, &inbox.location);
                 let no_pruning = inbox.pruning.try_read();
-                FolderPublisher { courier: self, inbox, peer, folder, has_successor, no_pruning }
-                    .run(pass)?;
+                let publisher = FolderPublisher { inbox, marked, peer, has_successor, no_pruning };
+                self.with_folder(folder, received.increment, |held| publisher.run(held, pass))?;
             }
             let is_empty = received.increment.is_some_and(|span| span.is_empty());
             return if is_empty {
@@ -256,12 +296,14 @@ impl Courier {
         peers.named(peer).context(NO_PEER)?;
         let file = self.open_received(received)?;
         let name = file.file_name(id);
-        let directory = InboxDirectory::open(&inbox.path, &inbox.state)?;
+        let directory = MarkedInbox::open(self, &inbox.location)?.directory;
         let place = directory.place(peer, &name)?;
         place.check_replaceable()?;
         let mut reservation = inbox.space.begin(&directory.root, &peers, peer)?;
         let reserve = |bytes| Ok(reservation.add_entry(bytes)?);
-        let new = file.extract(&directory.staging, received.attributes(), reserve)?;
+        let mut staging = StagingArea::new(&directory.staging)?;
+        let (attributes, access) = (received.attributes(), self.settings.private_files);
+        let new = file.extract(staging.like(&place.directory)?, attributes, access, reserve)?;
         Ok(place.fill(&new.path, reservation, self.now_ms())?)
     }
 

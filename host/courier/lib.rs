@@ -72,6 +72,7 @@ pub use self::forward::{
     SignedReply,
 };
 use self::inbox::CourierInbox;
+use self::increments::HeldFolders;
 use self::invitations::IssuedInvitations;
 pub use self::listing::CourierListing;
 use self::metrics::AttemptTimes;
@@ -134,6 +135,7 @@ pub struct Courier {
     http: OnceLock<Arc<HttpForwarder>>,
     quotas: CarrierQuotas,
     inbox: Option<CourierInbox>,
+    folders: HeldFolders,
     partial_leases: PartialLeases,
     /// Failures of the store that prevented a bundle from being received or forwarded, in this
     /// process.
@@ -176,6 +178,7 @@ impl Courier {
             http: OnceLock::new(),
             quotas,
             inbox: None,
+            folders: HeldFolders::default(),
             partial_leases: PartialLeases::default(),
             storage_failures: AtomicU64::new(0),
             attempts: AttemptTimes::default(),

@@ -28,6 +28,8 @@ compute_interface::metrics! {
     RECEIVED: Gauge "courier_received" [], "received bundles that are stored here";
     RECEIVED_BYTES: Gauge "courier_received_bytes" [], "bytes of the received bundles";
     UNPUBLISHED: Gauge "courier_unpublished" [], "received bundles that wait for the inbox";
+    CONFLICTS: Counter "courier_inbox_conflicts_total" [],
+        "files that were edited in the inbox, and that a peer has then changed or deleted";
     ATTEMPT_SECONDS: Histogram "courier_attempt_duration_seconds" [],
         "duration of one attempt, in this process";
 }
@@ -82,6 +84,7 @@ fn read(courier: &Courier, registry: &Registry) -> Result<(), CourierError> {
         (CREDITED, tally.credited),
         (CREDITED_BYTES, tally.credited_bytes),
         (CREDIT, tally.credit),
+        (CONFLICTS, courier.store().count_conflicts()?),
     ] {
         register_counter(registry, &family, [(&[], value)]);
     }

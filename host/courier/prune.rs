@@ -1,26 +1,26 @@
-//! `courier prune`: removes old received bundles, and old files of `.kept`. Unless it is forced,
-//! the inbox has an equal copy of each file and link that it removes.
+//! `courier prune`: removes old received bundles, and old files of `.kept` and `.versions`. Unless
+//! it is forced, the inbox has an equal copy of each file and link that it removes, and the content
+//! of a pruned increment still counts as held.
+
+mod inbox;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use compute_folders::{digest_at, link_digest};
+use compute_folders::{IncrementContent, link_digest};
 use tar::EntryType;
 
 use super::args::PruneArguments;
 use super::events::{CourierEvent, PruneTotals};
-use super::inbox::{KEPT, kept_prefix};
-use super::store::{Received, ReceivedFolder, StoredIncrement};
+use super::inbox::{MarkedInbox, name_of};
+use super::increments::{FolderRecords, HeldFolder};
+use super::store::{PrunedFolder, Received, ReceivedFolder, StoredIncrement};
 use super::wire::ReceiptId;
 use super::{Courier, SendError};
 use crate::base::time::millis;
 use crate::digest::Digest;
-use crate::file_tree::walk;
 use crate::key::{KeyName, PublicKey};
-use crate::storage::{digest_of, entries, if_exists};
+use crate::storage::digest_of;
 
 /// Received bundles per read from the store.
 const PAGE: usize = 1_000;
@@ -29,6 +29,9 @@ struct Pruning<'a, F> {
     courier: &'a Courier,
     arguments: PruneArguments,
     before_ms: u64,
+    /// `None` if no content is to count as held in the inbox.
+    marked: Option<MarkedInbox<'a>>,
+    has_advanced: bool,
     /// The digests of the files that stay in the inbox.
     copies: HashSet<Digest>,
     /// The increments that have the only copy of a file, or content that waits for the inbox.
@@ -48,11 +51,15 @@ pub fn prune(
     let named = |name: &KeyName| peers.named(name).ok_or(SendError::UnknownPeer(name.clone()));
     let only = arguments.peer.as_ref().map(named).transpose()?.map(|peer| peer.public_key);
     let is_chosen = |key: &PublicKey| only.is_none_or(|only| only == *key);
+    let is_held = !arguments.force && !arguments.dry_run;
     let mut pruning = Pruning {
         courier,
+        marked: if is_held { courier.open_inbox()? } else { None },
+        has_advanced: false,
         before_ms: courier.now_ms().saturating_sub(millis(arguments.older_than)),
         totals: PruneTotals {
             dry_run: arguments.dry_run,
+            versions: arguments.versions,
             has_inbox: courier.inbox.is_some(),
             ..PruneTotals::default()
         },
@@ -61,11 +68,15 @@ pub fn prune(
         needed: HashMap::new(),
         reply,
     };
+    if pruning.arguments.force && !pruning.arguments.dry_run {
+        pruning.give_up_inbox(is_chosen)?;
+    }
     // One peer's files say nothing about another's, because it can delete them.
     for peer in peers.list().iter().filter(|peer| is_chosen(&peer.public_key)) {
-        if let Some(inbox) = &courier.inbox {
-            let context = || format!("cannot prune `{}` in `{}`", peer.name, inbox.path.display());
-            pruning.prune_inbox(&inbox.path, peer.name.as_str()).with_context(context)?;
+        if let Some(inbox) = courier.inbox_path() {
+            let context = || format!("cannot prune `{}` in `{}`", peer.name, inbox.display());
+            pruning.prune_inbox(inbox, peer.name.as_str()).with_context(context)?;
+            pruning.prune_versions(inbox, peer).with_context(context)?;
         }
         pruning.prune_store(|carrier| *carrier == peer.public_key)?;
         pruning.copies.clear();
@@ -76,58 +87,31 @@ pub fn prune(
 }
 
 impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
-    fn prune_inbox(&mut self, inbox: &Path, peer: &str) -> anyhow::Result<()> {
-        self.add_copies(&inbox.join(peer))?;
-        let all = inbox.join(KEPT).join(peer);
-        let kept: io::Result<BTreeSet<PathBuf>> = entries(&all)?.map(|it| Ok(it?.path())).collect();
-        let old = all.join(kept_prefix(0))..all.join(kept_prefix(self.before_ms + 1));
-        for directory in kept?.into_iter().rev() {
-            match old.contains(&directory) {
-                true => self.prune_kept(directory)?,
-                false => self.add_copies(&directory)?,
+    /// Lets the content of the old increments that were pruned earlier count as removed.
+    fn give_up_inbox(&self, is_chosen: impl Fn(&PublicKey) -> bool) -> anyhow::Result<()> {
+        let store = &self.courier.store;
+        let mut folders = store.received_folders()?;
+        folders.extend(store.pruned_folders()?.into_iter().map(|(folder, _)| folder));
+        for folder in folders.iter().filter(|folder| is_chosen(&folder.carrier)) {
+            let mut ids = Vec::new();
+            for (increment, content) in store.increments(folder)? {
+                if content == IncrementContent::InInbox && self.is_old(folder, &increment)? {
+                    ids.push(increment.span.last);
+                }
             }
+            store.mark_removed(folder, ids)?;
+            store.update_pruned_folder(folder, |record| {
+                let Some(record) = record else { return };
+                record.lost_files = 0;
+            })?;
         }
         Ok(())
     }
 
-    fn add_copies(&mut self, directory: &Path) -> io::Result<()> {
-        if self.arguments.force {
-            return Ok(());
-        }
-        walk(directory, &mut |path, metadata| {
-            if !metadata.is_dir() {
-                self.copies.extend(digest_at(path));
-            }
-            Ok(())
-        })
-    }
-
-    fn prune_kept(&mut self, directory: PathBuf) -> io::Result<()> {
-        let PruneArguments { force, dry_run, .. } = self.arguments;
-        let (mut files, mut bytes, mut has_only_copies) = (0, 0, false);
-        walk(&directory, &mut |path, metadata| {
-            if metadata.is_dir() {
-                return Ok(());
-            }
-            if !force && digest_at(path).is_none_or(|digest| self.copies.insert(digest)) {
-                has_only_copies = true;
-                self.totals.only_copy_bytes += metadata.len();
-                return Ok(());
-            }
-            files += 1;
-            bytes += metadata.len();
-            if dry_run { Ok(()) } else { fs::remove_file(path) }
-        })?;
-        if !has_only_copies && !dry_run {
-            if_exists(fs::remove_dir_all(&directory))?;
-        }
-        if files > 0 {
-            self.totals.files += files;
-            self.totals.bytes += bytes;
-            let path = directory.to_string_lossy().into_owned();
-            (self.reply)(CourierEvent::PrunedFiles { path, files, bytes });
-        }
-        Ok(())
+    /// The record of a pruned bundle ends when its receipt expires.
+    fn is_old(&self, folder: &ReceivedFolder, increment: &StoredIncrement) -> anyhow::Result<bool> {
+        let received = self.courier.store.received(&folder.carrier, &increment.receipt)?;
+        Ok(received.is_none_or(|received| received.stored_ms <= self.before_ms))
     }
 
     fn prune_store(&mut self, is_chosen: impl Fn(&PublicKey) -> bool) -> anyhow::Result<()> {
@@ -161,30 +145,35 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         else {
             return Ok(force || self.has_copies_of_whole(received).unwrap_or(false));
         };
-        if !self.needed.contains_key(&folder) {
-            let needed = self
-                .needed_in(&folder)
-                .context("cannot read an increment; use `node courier fsck`")?;
-            self.needed.insert(folder, needed);
-        }
-        Ok(span.is_empty() || !self.needed[&folder].contains(&span.last))
+        Ok(span.is_empty() || !self.is_needed(folder, span.last)?)
     }
 
-    fn needed_in(&self, folder: &ReceivedFolder) -> anyhow::Result<BTreeSet<u64>> {
-        let (store, PruneArguments { force, versions, .. }) =
-            (&self.courier.store, &self.arguments);
-        let held = self.courier.checked_increments(folder)?;
-        let history = self.courier.history_of(&held);
+    fn is_needed(&mut self, folder: ReceivedFolder, id: u64) -> anyhow::Result<bool> {
+        if !self.needed.contains_key(&folder) {
+            let needed = self.courier.with_folder(folder, None, |held| {
+                held.reload()?;
+                if let Some(marked) = &self.marked {
+                    marked.attach(held)?;
+                }
+                held.check()?;
+                Ok(self.needed_in(held))
+            })?;
+            let needed = needed.context("cannot read an increment; use `node courier fsck`")?;
+            self.needed.insert(folder, needed);
+        }
+        Ok(self.needed[&folder].contains(&id))
+    }
+
+    fn needed_in(&self, held: &HeldFolder<'_>) -> anyhow::Result<BTreeSet<u64>> {
+        let PruneArguments { force, versions, .. } = self.arguments;
+        let FolderRecords { increments, history, waiting, .. } = &*held.records;
         let mut needed = match force {
             true => BTreeSet::new(),
             false => history.with_only_copies(&self.copies, !versions)?,
         };
-        for StoredIncrement { span, receipt, .. } in &held {
-            if store.unpublished(&folder.carrier, receipt)?.is_some()
-                && let Some(waiting) = store.received(&folder.carrier, receipt)?
-                && (!force || waiting.stored_ms > self.before_ms)
-            {
-                needed.extend(history.manifest(span.last)?.sources());
+        for id in waiting.keys() {
+            if !force || !self.is_old(&held.folder, &increments[id])? {
+                needed.extend(history.manifest(*id)?.sources());
             }
         }
         Ok(needed)
@@ -215,8 +204,11 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
             // An increment that has not reached the inbox counts as lost, and is sent again.
             let is_published = courier.store.unpublished(carrier, &id)?.is_none();
             let span = of.increment.filter(|span| is_published && !span.is_empty());
-            if let Some((folder, span)) = ReceivedFolder::of(carrier, of).zip(span) {
-                let _no_check = courier.lock_file(&folder.file);
+            let increment = ReceivedFolder::of(carrier, of).zip(span);
+            let records = increment.map(|(folder, _)| courier.folders.of(&folder));
+            let _no_check = records.as_ref().map(|records| records.lock());
+            if let Some((folder, span)) = increment {
+                self.record_content(&folder, span.last, of)?;
                 courier.store.mark_pruned(&folder, span, &of.bundle)?;
             }
             courier.quotas.drop_received(&courier.store, carrier, &id)?;
@@ -224,6 +216,29 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         self.totals.bundles += 1;
         self.totals.bytes += bytes;
         (self.reply)(CourierEvent::PrunedBundle { id, bytes, name: of.name.clone() });
+        Ok(())
+    }
+
+    /// Records whether the inbox holds the content of an increment that is about to be pruned.
+    fn record_content(
+        &mut self,
+        folder: &ReceivedFolder,
+        id: u64,
+        of: &Received,
+    ) -> anyhow::Result<()> {
+        let store = &self.courier.store;
+        if let Some(peer) = self.courier.peers().of_key(&folder.carrier)
+            && let Some(name) = name_of(folder, &store.received_path(&of.bundle))
+        {
+            store.update_pruned_folder(folder, |record| {
+                let record = record.get_or_insert(PrunedFolder::new(peer.name.clone(), name));
+                record.peer = peer.name.clone();
+            })?;
+        }
+        let Some(marked) = &self.marked else { return Ok(store.mark_removed(folder, [id])?) };
+        if !std::mem::replace(&mut self.has_advanced, true) {
+            marked.advance()?;
+        }
         Ok(())
     }
 }

@@ -337,8 +337,7 @@ impl Courier {
         let (received, is_new) =
             self.store.receive(written, stated, unpublished, &acknowledgement)?;
         // The reservation's slot limits the threads that one carrier keeps busy here.
-        // An increment may bring what earlier ones lack.
-        let pass = if received.increment.is_some() { InboxPass::All } else { InboxPass::Temporary };
+        let pass = InboxPass::Temporary;
         self.publish(&delivery.carrier, &delivery.receipt, pass, &mut HashSet::new());
         if is_new {
             reservation.commit(received.bundle.bytes);
@@ -409,7 +408,7 @@ impl Courier {
         let status = match ReceivedFolder::of(carrier, &received).zip(received.increment) {
             Some((folder, span)) => {
                 let _slot = self.quotas.slot(carrier)?;
-                let (report, is_unpublished) = self.report_on(&folder)?;
+                let (report, is_unpublished) = self.report_on(folder, span)?;
                 if !report.holds(span) || report.is_incomplete(span) {
                     acknowledgement.clear();
                 }

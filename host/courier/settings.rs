@@ -3,6 +3,7 @@
 use compute_interface::settings::ListenAddress;
 use std::path::PathBuf;
 
+use compute_folders::attributes::PrivateAccess;
 use serde::Deserialize;
 
 use crate::key::KeyName;
@@ -19,6 +20,8 @@ pub struct Settings {
     pub listen: Option<ListenAddress>,
     /// Directory in which received bundles appear, relative to the data directory.
     pub inbox: Option<PathBuf>,
+    /// The users who get a file in the inbox that its sender has kept private.
+    pub private_files: PrivateAccess,
     /// Largest bundle that is sent or received, in bytes.
     pub bundle_bytes_max: u64,
     /// Limits on pending and dead receipts, and on their bundles' bytes. A bundle counts once for
@@ -71,6 +74,7 @@ impl Default for Settings {
         Self {
             destination: None,
             inbox: None,
+            private_files: PrivateAccess::Owner,
             listen: None,
             bundle_bytes_max: 1 << 30,
             pending_max: 10_000_000,

@@ -28,17 +28,20 @@ mod outbox;
 mod clock;
 mod ledger;
 mod unpublished;
+mod conflicts;
 mod folders;
 mod inbox;
 mod partial;
 mod reindex;
 mod check;
+mod pruned;
 mod fsck;
 mod inspect;
 
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
@@ -49,12 +52,14 @@ pub(crate) use self::archive::{ArchiveOffset, ArchivedAck, Damage};
 use self::bundles::BundleFiles;
 pub use self::bundles::blob_of;
 pub(crate) use self::check::FsckReport;
+pub(crate) use self::conflicts::InboxConflicts;
 pub(crate) use self::folders::{ReceivedFolder, StoredIncrement};
 pub(crate) use self::keys::DestinationTag;
 pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
 pub(crate) use self::notices::DeliveryNotice;
 pub(crate) use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
 pub(crate) use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};
+pub(crate) use self::pruned::{InboxDoubt, InboxMark, PrunedFolder};
 use self::records::NamedRecord;
 pub(crate) use self::records::{Received, ReceivedVersion, StatedFile, VerifiedReply};
 pub(crate) use self::tally::CourierTally;
@@ -135,6 +140,8 @@ pub struct CourierStore {
     /// bundle gets its name until a record needs it. Write-locked while bundles that no record
     /// needs are removed. Lock order: this lock, then the archive's, then the tally's.
     bundle_gc: RwLock<()>,
+    /// Grows with each change of folders that is not a part of a delivery.
+    revision: AtomicU64,
 }
 
 impl CourierStore {
@@ -164,6 +171,7 @@ impl CourierStore {
             partial: PartialBundles::new(directory.join("partial")),
             archive: Mutex::new(archive),
             bundle_gc: RwLock::new(()),
+            revision: AtomicU64::new(0),
         };
         if tally.changes == 0 {
             // The tally precedes all bundles, so that their presence reveals a lost database.
@@ -217,6 +225,7 @@ impl CourierStore {
         // A scan in progress starts again from the first record.
         let scrub = latest.scrub.take().map(|_| ScrubCursor::default());
         *latest = LatestTally { tally, scrub };
+        self.note_revision();
         Ok(true)
     }
 
@@ -267,6 +276,24 @@ impl CourierStore {
         };
         self.database.flush(unflushed)?;
         Ok(result)
+    }
+
+    /// Makes a change after which the records of folders in memory are outdated.
+    fn revise<T>(
+        &self,
+        edit: impl FnOnce(&mut CourierChange<'_>) -> Result<T, CourierStoreError>,
+    ) -> Result<T, CourierStoreError> {
+        let result = self.change(edit);
+        self.note_revision();
+        result
+    }
+
+    fn note_revision(&self) {
+        self.revision.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::SeqCst)
     }
 
     fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, CourierStoreError> {

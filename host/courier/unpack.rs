@@ -7,13 +7,13 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
-use compute_folders::attributes::create_file;
+use compute_folders::attributes::{PrivateAccess, create_file};
 use compute_folders::rules::{PATH_BYTES_MAX, check_path, check_target};
 use compute_folders::{ExtractError, ExtractResult};
 use tar::{Archive, EntryType};
 
 use crate::base::text::printable;
-use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED};
+use crate::file_tree::{PinnedDirectory, SHARED};
 use crate::storage::if_exists;
 use crate::wire::FileAttributes;
 
@@ -58,10 +58,12 @@ pub fn unpack(
     archive: impl Read,
     name: &str,
     to: &PinnedDirectory,
+    access: PrivateAccess,
     mut reserve: impl FnMut(u64) -> ExtractResult<()>,
 ) -> ExtractResult<()> {
     reserve(0)?;
-    let mut folder = NewFolder { name, to, reserve, tally: FolderTally::default(), links: vec![] };
+    let mut folder =
+        NewFolder { name, to, access, reserve, tally: FolderTally::default(), links: vec![] };
     let (mut long_path, mut long_target) = (None, None);
     let damaged = |error| ExtractError::of_content(error).at("the archive is damaged".into());
     // The crate would allocate as much memory for a long path as a header says.
@@ -85,6 +87,7 @@ pub fn unpack(
 struct NewFolder<'a, R> {
     name: &'a str,
     to: &'a PinnedDirectory,
+    access: PrivateAccess,
     reserve: R,
     tally: FolderTally,
     /// The path and the target of each link.
@@ -103,7 +106,7 @@ impl<R: FnMut(u64) -> ExtractResult<()>> NewFolder<'_, R> {
         self.tally.add(kind, &path).map_err(ExtractError::Archive)?;
         let is_top = kind == EntryType::Directory && path.as_os_str().is_empty();
         let is_private = entry.header().mode().map_err(ExtractError::of_content)? & 0o004 == 0;
-        let folder_mode = if is_private { PRIVATE } else { SHARED };
+        let folder_mode = if is_private { self.access.mode() } else { SHARED };
         if self.tally.entries == 1 {
             self.to.create(self.name, if is_top { folder_mode } else { SHARED })?;
         }
@@ -118,8 +121,8 @@ impl<R: FnMut(u64) -> ExtractResult<()>> NewFolder<'_, R> {
                 folder.create(last, folder_mode).map_err(ExtractError::of_content)
             }
             EntryType::Regular => {
-                let bytes =
-                    unpack_file(&folder.join(last), entry).map_err(ExtractError::of_content)?;
+                let bytes = unpack_file(&folder.join(last), entry, self.access)
+                    .map_err(ExtractError::of_content)?;
                 if bytes == entry.size() { Ok(()) } else { Err(truncated()) }
             }
             EntryType::Symlink => {
@@ -182,12 +185,16 @@ fn below(path: &[u8], name: &str) -> anyhow::Result<PathBuf> {
 }
 
 /// Returns the bytes that it has written.
-fn unpack_file(path: &Path, entry: &mut tar::Entry<'_, impl Read>) -> io::Result<u64> {
+fn unpack_file(
+    path: &Path,
+    entry: &mut tar::Entry<'_, impl Read>,
+    access: PrivateAccess,
+) -> io::Result<u64> {
     let mode = entry.header().mode()?;
     let attributes = FileAttributes {
         modified_ns: (i128::from(entry.header().mtime()?) * 1_000_000_000).try_into().ok(),
         is_executable: mode & EXECUTABLE != 0,
         is_private: mode & 0o004 == 0,
     };
-    create_file(path, attributes, |file| io::copy(entry, file))?.stream_position()
+    create_file(path, attributes, access, |file| io::copy(entry, file))?.stream_position()
 }

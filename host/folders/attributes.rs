@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
+use crate::file_tree::{PRIVATE, SHARED};
 
 const CONTENT_DOMAIN: &str = "compute-host courier content v1";
 
@@ -19,6 +20,26 @@ pub struct FileAttributes {
     pub is_executable: bool,
     /// True if not all users may read the file.
     pub is_private: bool,
+}
+
+/// The users of the receiver who get a file that its sender has kept private.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum PrivateAccess {
+    #[default]
+    Owner,
+    /// The file's group too, and all that its ACL names.
+    Group,
+}
+
+impl PrivateAccess {
+    /// Returns the mode of a private directory, before the umask.
+    pub const fn mode(self) -> u32 {
+        match self {
+            Self::Owner => PRIVATE,
+            Self::Group => 0o770,
+        }
+    }
 }
 
 impl FileAttributes {
@@ -33,8 +54,12 @@ impl FileAttributes {
 
     /// Returns the mode of a copy, before the umask.
     pub const fn mode(&self) -> u32 {
-        let mode = if self.is_executable { 0o777 } else { 0o666 };
-        if self.is_private { mode & 0o700 } else { mode }
+        self.mode_for(PrivateAccess::Owner)
+    }
+
+    const fn mode_for(&self, access: PrivateAccess) -> u32 {
+        let mode = if self.is_executable { SHARED } else { 0o666 };
+        if self.is_private { mode & access.mode() } else { mode }
     }
 
     pub fn modified(&self) -> Option<SystemTime> {
@@ -54,9 +79,10 @@ impl FileAttributes {
 pub fn create_file<T>(
     path: &Path,
     attributes: FileAttributes,
+    access: PrivateAccess,
     write: impl FnOnce(&mut File) -> io::Result<T>,
 ) -> io::Result<File> {
-    let mode = attributes.mode();
+    let mode = attributes.mode_for(access);
     let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
     write(&mut file)?;
     // Some file systems have no such time. The content is complete without it.

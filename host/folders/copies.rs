@@ -1,95 +1,191 @@
-//! `PrunedCopies`: the content of pruned increments, as far as a merged folder still has it.
+//! `InboxCopies`: the content of a folder's pruned increments, as far as the inbox has it.
+//!
+//! ```text
+//! PEER/FOLDER/disk.img                       a file that has content of the increment ID
+//! .versions/PEER/FOLDER/ID/OFFSET-DIGEST     a part of ID that only a former version had
+//! ```
+//!
+//! A file may also have moved within `PEER/`, or to `.kept/PEER/`. Its digest identifies it.
 
-use std::cell::OnceCell;
-use std::collections::{BTreeMap, HashSet};
-use std::fs::{File, OpenOptions};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
-use std::path::PathBuf;
-use std::rc::Rc;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use crate::attributes::FileAttributes;
 use crate::base::private_file;
-use crate::blocks::BLOCK_BYTES;
-use crate::chunks::{ChunkId, short_digest};
 use crate::digest::Digest;
-use crate::file_tree::PinnedDirectory;
-use crate::manifest::{EntryChange, FolderEntry, FolderItem};
+use crate::file_tree::{PRIVATE, PinnedDirectory};
+use crate::manifest::ContentExtent;
+use crate::merged::{CopiedExtents, CopiedFile, CopiedRange, version_id};
+use crate::rules::PATH_BYTES_MAX;
 use crate::storage::digest_of;
 
-/// Extents that are tried for one read. Those of similar files overlap.
-const CANDIDATES_MAX: usize = 64;
+/// Directories of the inbox: of replaced files, and of the parts of former versions.
+pub const KEPT: &str = ".kept";
+pub const VERSIONS: &str = ".versions";
 
-/// Limit on the memory of the index, for about a million files. Older content is sent again.
-const INDEX_BYTES_MAX: usize = 256 << 20;
-const RECORD_BYTES: usize = 96;
+/// Limit on the files among which a moved one is sought.
+const SEARCHED_MAX: usize = 1 << 20;
 
-pub struct PrunedCopies {
-    folder: PinnedDirectory,
-    /// The digests of the paths that later entries have decided.
-    decided: HashSet<ChunkId>,
-    bytes: usize,
-    /// By increment, offset and a serial number.
-    extents: BTreeMap<(u64, u64, usize), CopiedExtent>,
+pub struct InboxCopies {
+    /// All paths are below this directory.
+    inbox: PinnedDirectory,
+    peer: String,
+    folder: String,
+    found: FoundFiles,
 }
 
-struct CopiedExtent {
-    file: Rc<CopiedFile>,
-    /// The position in that file.
-    offset: u64,
-    bytes: u64,
+/// Knowledge about the inbox, which holds until the next merge.
+#[derive(Default)]
+struct FoundFiles {
+    /// Only whole files count. With an edited file, a peer could test guesses of single bytes.
+    by_digest: HashMap<Digest, PathBuf>,
+    hashed: HashSet<PathBuf>,
+    /// The peer's other files by length and name, after the first search.
+    unhashed: Option<BTreeSet<(u64, OsString, PathBuf)>>,
+    parts: HashMap<u64, CopiedExtents>,
+    last: Option<(Digest, File)>,
 }
 
-struct CopiedFile {
-    path: PathBuf,
-    digest: Digest,
-    /// With an edited file, a peer could test guesses of single bytes.
-    is_unchanged: OnceCell<bool>,
-}
-
-impl PrunedCopies {
-    pub fn new(folder: PinnedDirectory) -> Self {
-        Self { folder, decided: HashSet::new(), bytes: 0, extents: BTreeMap::new() }
+impl InboxCopies {
+    pub fn new(inbox: PinnedDirectory, peer: &str, folder: &str) -> Self {
+        Self { inbox, peer: peer.into(), folder: folder.into(), found: FoundFiles::default() }
     }
 
-    pub const fn is_full(&self) -> bool {
-        self.bytes > INDEX_BYTES_MAX
+    pub(crate) fn forget_files(&mut self) {
+        self.found = FoundFiles::default();
     }
 
-    /// Adds the next older entry.
-    pub fn add(&mut self, entry: &FolderEntry) {
-        if entry.change == EntryChange::Gone || !self.decided.insert(short_digest(&entry.path)) {
-            return;
+    /// Returns whether a file is at its place with its length and its time, or else anywhere.
+    pub(crate) fn has(&mut self, file: &CopiedFile) -> bool {
+        let metadata = self.open(&self.place_of(file)).and_then(|found| found.metadata());
+        let is_unchanged = metadata.is_ok_and(|found| {
+            found.len() == file.bytes && FileAttributes::of(&found).modified_ns == file.modified_ns
+        });
+        is_unchanged || self.is_in_place(file) || self.search(file)
+    }
+
+    pub(crate) fn is_in_place(&mut self, file: &CopiedFile) -> bool {
+        self.is_at(self.place_of(file), file.digest)
+    }
+
+    /// Looks for a file among all of its length, and first among those of its name.
+    pub(crate) fn search(&mut self, file: &CopiedFile) -> bool {
+        let mut unhashed = self.found.unhashed.take().unwrap_or_else(|| self.files_of_peer());
+        let name = file.path.file_name().unwrap_or_default();
+        while !self.found.by_digest.contains_key(&file.digest) {
+            let from = |name: OsString| unhashed.range((file.bytes, name, PathBuf::new())..).next();
+            let namesake = from(name.into()).filter(|it| it.0 == file.bytes && it.1 == name);
+            let next = namesake.or(from(OsString::new())).filter(|it| it.0 == file.bytes);
+            let Some(next) = next.cloned() else { break };
+            unhashed.remove(&next);
+            self.is_at(next.2, file.digest);
         }
-        self.bytes += entry.path.len() + RECORD_BYTES * (1 + entry.extents.len());
-        let Some(digest) = entry.item().and_then(FolderItem::file_digest) else { return };
-        let (path, mut offset) = (entry.path().to_owned(), 0);
-        let file = Rc::new(CopiedFile { path, digest, is_unchanged: OnceCell::new() });
-        for extent in &entry.extents {
-            let key = (extent.increment, extent.offset.into(), self.extents.len());
-            let bytes = extent.bytes.into();
-            self.extents.insert(key, CopiedExtent { file: file.clone(), offset, bytes });
-            offset += bytes;
+        self.found.unhashed = Some(unhashed);
+        self.found.by_digest.contains_key(&file.digest)
+    }
+
+    /// Returns an intact part that has the content of the increment `id` from `offset` on.
+    pub(crate) fn part_at(&mut self, id: u64, offset: u64) -> Option<CopiedRange> {
+        let parts = self.found.parts.remove(&id).unwrap_or_else(|| self.parts_of(id));
+        let part = parts.at(id, offset).find(|it| self.is_at(it.file.path.clone(), it.file.digest));
+        self.found.parts.insert(id, parts);
+        part
+    }
+
+    /// Moves the file `new`, which has the content of `extent`, to the parts.
+    pub(crate) fn add_part(
+        &self,
+        extent: ContentExtent,
+        digest: Digest,
+        new: &Path,
+    ) -> io::Result<()> {
+        let mut directory = self.inbox.open("")?;
+        for name in &self.directory_of_parts(extent.increment) {
+            directory = directory.open_or_create(name, PRIVATE)?;
         }
+        fs::rename(new, directory.join(format!("{}-{digest}", extent.offset)))
     }
 
-    /// Returns some content of an increment from `offset` on.
-    pub fn read(&self, id: u64, offset: u64) -> Option<Vec<u8>> {
-        let candidates = self.extents.range((id, 0, 0)..=(id, offset, usize::MAX)).rev();
-        candidates.take(CANDIDATES_MAX).find_map(|((_, start, _), extent)| {
-            let left = (start + extent.bytes).checked_sub(offset).filter(|left| *left > 0)?;
-            let mut file = self.open(&extent.file).ok()?;
-            let is_unchanged = || digest_of(&mut file).is_ok_and(|it| it == extent.file.digest);
-            if !extent.file.is_unchanged.get_or_init(is_unchanged) {
-                return None;
-            }
-            let mut bytes = vec![0; BLOCK_BYTES.min(left as usize)];
-            file.read_exact_at(&mut bytes, extent.offset + offset - start).ok().map(|()| bytes)
-        })
+    /// Reads at most `bytes_max` of a range whose file was found.
+    pub(crate) fn read(&mut self, range: &CopiedRange, bytes_max: u64) -> Option<Vec<u8>> {
+        let digest = range.file.digest;
+        let file = match self.found.last.take() {
+            Some((last, file)) if last == digest => file,
+            _ => self.open(self.found.by_digest.get(&digest)?).ok()?,
+        };
+        let mut bytes = vec![0; range.bytes.min(bytes_max) as usize];
+        file.read_exact_at(&mut bytes, range.offset).ok()?;
+        self.found.last = Some((digest, file));
+        Some(bytes)
     }
 
-    fn open(&self, file: &CopiedFile) -> io::Result<File> {
-        let directory = self.folder.open(file.path.parent().unwrap_or(&file.path))?;
-        let path = directory.join(file.path.file_name().unwrap_or_default());
+    fn place_of(&self, file: &CopiedFile) -> PathBuf {
+        Path::new(&self.peer).join(&self.folder).join(&file.path)
+    }
+
+    fn directory_of_parts(&self, id: u64) -> PathBuf {
+        [VERSIONS, &self.peer, &self.folder, &id.to_string()].iter().collect()
+    }
+
+    /// Returns whether a file with this digest is known, after reading `path` if necessary.
+    fn is_at(&mut self, path: PathBuf, digest: Digest) -> bool {
+        if !self.found.by_digest.contains_key(&digest)
+            && self.found.hashed.insert(path.clone())
+            && let Ok(found) = self.open(&path).and_then(|mut file| digest_of(&mut file))
+        {
+            self.found.by_digest.insert(found, path);
+        }
+        self.found.by_digest.contains_key(&digest)
+    }
+
+    fn open(&self, path: &Path) -> io::Result<File> {
+        let directory = self.inbox.open(path.parent().unwrap_or(path))?;
+        let path = directory.join(path.file_name().unwrap_or_default());
         private_file::open(&path, OpenOptions::new().read(true))
+    }
+
+    fn parts_of(&self, increment: u64) -> CopiedExtents {
+        let mut parts = CopiedExtents::default();
+        for (bytes, name, path) in self.files_below(vec![self.directory_of_parts(increment)]) {
+            if let Some((offset, digest)) = name.to_str().and_then(|name| name.split_once('-'))
+                && let (Ok(offset), Ok(digest)) = (offset.parse(), digest.parse())
+                && let Ok(length) = bytes.try_into()
+            {
+                let extents = vec![(ContentExtent { increment, offset, bytes: length }, 0)];
+                let version = version_id(&path, digest);
+                let part = CopiedFile { path, digest, bytes, modified_ns: None, extents };
+                parts.insert(version, &Arc::new(part));
+            }
+        }
+        parts
+    }
+
+    fn files_of_peer(&self) -> BTreeSet<(u64, OsString, PathBuf)> {
+        self.files_below(vec![Path::new(KEPT).join(&self.peer), PathBuf::from(&self.peer)])
+    }
+
+    /// Returns the length, the name and the path of each file. An unreadable one is no copy.
+    fn files_below(&self, mut directories: Vec<PathBuf>) -> BTreeSet<(u64, OsString, PathBuf)> {
+        let mut files = BTreeSet::new();
+        while let Some(path) = directories.pop() {
+            let Ok(directory) = self.inbox.open(&path) else { continue };
+            for entry in fs::read_dir(directory.join("")).into_iter().flatten().flatten() {
+                let Ok(metadata) = entry.metadata() else { continue };
+                let below = path.join(entry.file_name());
+                if files.len() + directories.len() >= SEARCHED_MAX {
+                    return files;
+                } else if metadata.is_file() {
+                    files.insert((metadata.len(), entry.file_name(), below));
+                } else if metadata.is_dir() && below.as_os_str().len() as u64 <= PATH_BYTES_MAX {
+                    directories.push(below);
+                }
+            }
+        }
+        files
     }
 }

@@ -17,6 +17,9 @@ use crate::storage::if_exists;
 pub const SHARED: u32 = 0o777;
 pub const PRIVATE: u32 = 0o700;
 
+/// Beginning of the names of temporary directories.
+pub const TEMPORARY: &str = ".node-";
+
 const DIRECTORY: OFlags = OFlags::DIRECTORY.union(OFlags::CLOEXEC);
 
 /// An open directory. Its paths lead through its descriptor, so a link that takes its name later
@@ -47,8 +50,8 @@ impl PinnedDirectory {
         Ok(mkdirat(&self.0, name.as_ref(), mode.into())?)
     }
 
-    pub fn open_or_create(&self, name: &str, mode: u32) -> io::Result<Self> {
-        match self.create(name, mode) {
+    pub fn open_or_create(&self, name: impl AsRef<Path>, mode: u32) -> io::Result<Self> {
+        match self.create(&name, mode) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             created => created.and_then(|()| self.flush())?,
         }
@@ -57,8 +60,12 @@ impl PinnedDirectory {
 
     /// Creates a private directory with an unused name. Drop its guard before `self`.
     pub fn create_unique(&self, prefix: &str) -> io::Result<(TempDir, Self)> {
+        self.create_unique_with(prefix, PRIVATE)
+    }
+
+    pub fn create_unique_with(&self, prefix: &str, mode: u32) -> io::Result<(TempDir, Self)> {
         let mut builder = tempfile::Builder::new();
-        builder.prefix(prefix).permissions(fs::Permissions::from_mode(PRIVATE));
+        builder.prefix(prefix).permissions(fs::Permissions::from_mode(mode));
         // The path in the error would mean nothing to its reader.
         let guard = builder.tempdir_in(self.join("")).map_err(|error| error.kind())?;
         let directory = self.open(guard.path().file_name().unwrap_or_default())?;

@@ -1,38 +1,67 @@
-//! `FolderHistory`: the stored increments of one folder from one peer. An entry can refer to no
-//! other content.
+//! `FolderHistory`: the increments of one folder from one peer. An entry can refer to no other
+//! content. That of a pruned increment is read from the inbox.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 use crate::blocks::{BLOCK_BYTES, BlockReader, malformed};
-use crate::copies::PrunedCopies;
+use crate::copies::InboxCopies;
 use crate::digest::{Digest, Hasher};
-use crate::file_tree::PinnedDirectory;
-use crate::manifest::{ContentExtent, FolderEntry, FolderItem, FormerVersion, IncrementManifest};
+use crate::manifest::{ContentExtent, FolderEntry, FolderItem, IncrementManifest};
+use crate::merged::{MergedEntries, MergedFiles};
 
-const LACKING: &str = "it needs an increment that has not arrived, or was removed";
+/// Limit on each of the two caches. A file with changes from 200 days is in 200 increments.
+const CACHE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Default)]
 pub struct FolderHistory {
     pub(crate) files: BTreeMap<u64, PathBuf>,
     /// The increments whose files have only a manifest.
-    pruned: BTreeSet<u64>,
-    copies: Option<PrunedCopies>,
-    /// The increment and the index of `block`, which was read last.
-    place: Option<(u64, u64)>,
-    block: Vec<u8>,
+    pruned: BTreeMap<u64, IncrementContent>,
+    /// The increments that are not wholly in the inbox.
+    unmerged: BTreeMap<u64, MergedEntries>,
+    /// Built when it is first needed.
+    index: Option<MergedFiles>,
+    pub(crate) inbox: Option<InboxCopies>,
+    /// The last block of each increment that was read, with its index.
+    blocks: ReadCache<(u64, Vec<u8>)>,
+    manifests: ReadCache<Arc<IncrementManifest>>,
+    /// The last bytes that were read from the inbox.
+    copied: Vec<u8>,
+}
+
+/// The place of an increment's content.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IncrementContent {
+    Stored,
+    InInbox,
+    /// The inbox may still have some of it, but the sender must not rely on that.
+    Removed,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IncrementState {
     Unchecked,
-    /// A file needs the content of this increment, which is not stored.
+    /// A file needs the content of this increment, which is not held.
     Lacks(u64),
     /// Each file was read, and had its digest.
     Complete,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("it needs an increment that has not arrived, or was removed")]
+struct LackingContent(u64);
+
+/// The pruned files that the inbox lacks.
+#[derive(Default)]
+pub struct MissingFiles {
+    pub paths: BTreeSet<PathBuf>,
+    /// The increments whose content was in these files.
+    pub increments: BTreeSet<u64>,
 }
 
 impl FolderHistory {
@@ -41,76 +70,108 @@ impl FolderHistory {
         Self { files: files.into_iter().collect(), ..Self::default() }
     }
 
-    pub fn add(&mut self, id: u64, file: PathBuf, is_pruned: bool) {
+    pub fn add(&mut self, id: u64, file: PathBuf, content: IncrementContent) {
         self.files.insert(id, file);
-        self.pruned.extend(is_pruned.then_some(id));
-    }
-
-    /// Reads pruned content from a `folder` into which the increments `before` an id were merged.
-    pub fn use_copies_in(&mut self, folder: PinnedDirectory, before: u64) -> io::Result<()> {
-        let mut copies = PrunedCopies::new(folder);
-        for (&id, _) in self.files.range(..before).rev() {
-            if self.pruned.is_empty() || copies.is_full() {
-                break;
-            }
-            self.manifest(id)?.entries.iter().for_each(|entry| copies.add(entry));
+        if content != IncrementContent::Stored {
+            self.pruned.insert(id, content);
         }
-        self.copies = Some(copies);
-        Ok(())
     }
 
-    /// Returns whether the content of an increment is stored.
-    pub fn has(&self, id: u64) -> bool {
-        self.files.contains_key(&id) && !self.pruned.contains(&id)
+    /// Records the merged entries of an increment, or `None` if all are merged.
+    pub fn set_merged(&mut self, id: u64, merged: Option<MergedEntries>) {
+        match merged {
+            Some(merged) => self.unmerged.insert(id, merged),
+            None => self.unmerged.remove(&id),
+        };
+    }
+
+    pub fn merged(&self, id: u64) -> Option<&MergedEntries> {
+        self.unmerged.get(&id)
+    }
+
+    /// Sets the inbox in which pruned content is sought, and returns the former one. Forgets the
+    /// content that was read.
+    pub fn use_inbox(&mut self, inbox: Option<InboxCopies>) -> Option<InboxCopies> {
+        self.blocks = ReadCache::default();
+        if self.unmerged.is_empty() {
+            self.manifests = ReadCache::default();
+        }
+        std::mem::replace(&mut self.inbox, inbox)
+    }
+
+    /// Returns the memory of the index and the manifests.
+    pub fn memory_bytes(&self) -> usize {
+        self.manifests.bytes + self.index.as_ref().map_or(0, |index| index.bytes)
+    }
+
+    pub fn has_pruned(&self) -> bool {
+        !self.pruned.is_empty()
+    }
+
+    pub(crate) fn is_pruned(&self, id: u64) -> bool {
+        self.pruned.contains_key(&id)
+    }
+
+    /// Returns whether the content of an increment is in the store, or in the inbox.
+    pub fn holds(&self, id: u64) -> bool {
+        match self.pruned.get(&id) {
+            Some(content) => *content == IncrementContent::InInbox && self.inbox.is_some(),
+            None => self.files.contains_key(&id),
+        }
     }
 
     pub fn manifest(&self, id: u64) -> io::Result<IncrementManifest> {
         IncrementManifest::read(self.file(id)?)
     }
 
+    /// Returns a manifest that is needed again and again while increments arrive out of order.
+    pub fn cached_manifest(&mut self, id: u64) -> io::Result<Arc<IncrementManifest>> {
+        if let Some(manifest) = self.manifests.get(id) {
+            return Ok(manifest.clone());
+        }
+        let manifest = Arc::new(self.manifest(id)?);
+        self.manifests.insert(id, manifest.clone(), manifest.memory_bytes());
+        Ok(manifest)
+    }
+
     fn file(&self, id: u64) -> io::Result<&PathBuf> {
-        self.files.get(&id).ok_or_else(|| io::Error::other(LACKING))
+        self.files.get(&id).ok_or_else(|| io::Error::other(LackingContent(id)))
+    }
+
+    /// Returns an increment that an entry needs, and that has not arrived.
+    pub fn absent_source(&self, entry: &FolderEntry) -> Option<u64> {
+        entry.sources().find(|id| !self.files.contains_key(id))
     }
 
     /// Reads the files of an increment. An error without an `errno` means damage, in any increment.
     pub fn check(&mut self, id: u64) -> io::Result<IncrementState> {
+        self.check_noting(id, &mut BTreeSet::new())
+    }
+
+    /// Checks an increment, and adds the pruned sources of each file that the inbox lacks to `gone`.
+    pub fn check_noting(
+        &mut self,
+        id: u64,
+        gone: &mut BTreeSet<u64>,
+    ) -> io::Result<IncrementState> {
         let mut state = IncrementState::Complete;
         for entry in self.manifest(id)?.entries {
-            state = self.check_entry(&entry)?.map_or(state, IncrementState::Lacks);
+            let Some(lacking) = self.check_entry(&entry)? else { continue };
+            state = IncrementState::Lacks(lacking);
+            if self.is_pruned(lacking) && self.inbox.is_some() {
+                gone.extend(entry.sources().filter(|id| self.is_pruned(*id)));
+            }
         }
         Ok(state)
     }
 
-    /// Reads former versions, and returns those that the stored increments have intact.
-    pub(crate) fn restorable<'a>(
-        &mut self,
-        versions: impl Iterator<Item = &'a FormerVersion>,
-    ) -> HashSet<Digest> {
-        let mut wanted: BTreeMap<u64, HashSet<Digest>> = BTreeMap::new();
-        for FormerVersion { digest, increment } in versions {
-            wanted.entry(*increment).or_default().insert(*digest);
-        }
-        let mut intact = HashSet::new();
-        for (id, mut wanted) in wanted {
-            let manifest = self.manifest(id).ok().filter(|_| self.has(id));
-            for entry in manifest.into_iter().flat_map(|manifest| manifest.entries) {
-                let digest =
-                    entry.item().and_then(FolderItem::digest).filter(|it| wanted.remove(it));
-                let is_intact =
-                    |_: &Digest| self.check_entry(&entry).is_ok_and(|lacks| lacks.is_none());
-                intact.extend(digest.filter(is_intact));
-            }
-        }
-        intact
-    }
-
     /// Reads the file of an entry, or returns an increment that it lacks.
-    fn check_entry(&mut self, entry: &FolderEntry) -> io::Result<Option<u64>> {
-        let lacks = entry.extents.iter().map(|extent| extent.increment).find(|id| !self.has(*id));
-        if let (None, Some(digest)) = (lacks, entry.item().and_then(FolderItem::file_digest)) {
-            self.content(entry, digest)?.copy_to(io::sink())?;
+    pub(crate) fn check_entry(&mut self, entry: &FolderEntry) -> io::Result<Option<u64>> {
+        let Some(digest) = entry.item().and_then(FolderItem::file_digest) else { return Ok(None) };
+        match self.content(entry, digest).and_then(|content| content.copy_to(io::sink())) {
+            Ok(()) => Ok(None),
+            Err(error) => error.downcast().map(|LackingContent(id)| Some(id)),
         }
-        Ok(lacks)
     }
 
     pub(crate) fn content<'a>(
@@ -118,26 +179,125 @@ impl FolderHistory {
         entry: &'a FolderEntry,
         digest: Digest,
     ) -> io::Result<StoredContent<'a>> {
-        if !entry.extents.iter().all(|extent| self.files.contains_key(&extent.increment)) {
-            return Err(io::Error::other(LACKING));
+        match self.absent_source(entry) {
+            Some(id) => Err(io::Error::other(LackingContent(id))),
+            None => Ok(StoredContent { history: self, extents: &entry.extents, digest }),
         }
-        Ok(StoredContent { history: self, extents: &entry.extents, digest })
+    }
+
+    /// Writes the content of extents, and returns its digest.
+    pub(crate) fn copy(
+        &mut self,
+        extents: &[ContentExtent],
+        mut file: impl Write,
+    ) -> io::Result<Digest> {
+        let mut hasher = Hasher::default();
+        for extent in extents {
+            let mut offset = u64::from(extent.offset);
+            let end = offset + u64::from(extent.bytes);
+            while offset < end {
+                let bytes = self.bytes_at(extent.increment, offset, end - offset)?;
+                hasher.update(bytes);
+                file.write_all(bytes)?;
+                offset += bytes.len() as u64;
+            }
+        }
+        Ok(hasher.finish())
     }
 
     /// Returns some content from `offset` on.
-    fn bytes_at(&mut self, id: u64, offset: u64) -> io::Result<&[u8]> {
-        if self.pruned.contains(&id) {
-            let copied = self.copies.as_ref().and_then(|copies| copies.read(id, offset));
-            (self.place, self.block) = (None, copied.ok_or_else(|| io::Error::other(LACKING))?);
-            return Ok(&self.block);
+    fn bytes_at(&mut self, id: u64, offset: u64, bytes_max: u64) -> io::Result<&[u8]> {
+        if self.is_pruned(id) {
+            let copied = self.read_inbox(id, offset, bytes_max.min(BLOCK_BYTES as u64));
+            self.copied = copied.ok_or_else(|| io::Error::other(LackingContent(id)))?;
+            return Ok(&self.copied);
         }
         let index = offset / BLOCK_BYTES as u64;
-        if self.place != Some((id, index)) {
-            self.block = BlockReader::open(self.file(id)?)?.content(index)?;
-            self.place = Some((id, index));
+        if self.blocks.get(id).is_none_or(|(last, _)| *last != index) {
+            let mut block = BlockReader::open(self.file(id)?)?.content(index)?;
+            block.shrink_to_fit();
+            let bytes = block.len();
+            self.blocks.insert(id, (index, block), bytes);
         }
-        let rest = self.block.get(offset as usize % BLOCK_BYTES..).filter(|it| !it.is_empty());
-        rest.ok_or_else(|| malformed("a file is beyond its content"))
+        let rest = self.blocks.get(id).and_then(|(_, it)| it.get(offset as usize % BLOCK_BYTES..));
+        let rest = rest.filter(|rest| !rest.is_empty());
+        let rest = rest.ok_or_else(|| malformed("a file is beyond its content"))?;
+        Ok(&rest[..rest.len().min(bytes_max as usize)])
+    }
+
+    /// Tries the cheap places first. Only content that should be there is worth a search.
+    fn read_inbox(&mut self, id: u64, offset: u64, bytes_max: u64) -> Option<Vec<u8>> {
+        let is_expected = self.holds(id);
+        let (index, inbox) = self.index_and_inbox()?;
+        let copies = || index.extents.at(id, offset);
+        let range = (copies().find(|copy| inbox.is_in_place(&copy.file)))
+            .or_else(|| inbox.part_at(id, offset))
+            .or_else(|| copies().find(|copy| is_expected && inbox.search(&copy.file)))?;
+        inbox.read(&range, bytes_max)
+    }
+
+    /// Compares the inbox with the files that should be there in place of pruned increments.
+    pub fn missing_files(&mut self) -> MissingFiles {
+        let is_expected = |id: &u64| self.pruned[id] == IncrementContent::InInbox;
+        let expected: BTreeSet<u64> = self.pruned.keys().copied().filter(is_expected).collect();
+        let mut missing = MissingFiles::default();
+        self.build_index();
+        let Some(index) = &self.index else { return missing };
+        for file in index.copies() {
+            let sources = file.extents.iter().map(|(extent, _)| extent.increment);
+            let mut sources = sources.filter(|id| expected.contains(id)).peekable();
+            if sources.peek().is_some() && !self.inbox.as_mut().is_some_and(|it| it.has(file)) {
+                missing.increments.extend(sources);
+                missing.paths.insert(file.path.clone());
+            }
+        }
+        if index.is_partial {
+            missing.increments = expected;
+        }
+        missing
+    }
+
+    /// Returns whether the receiver has written the file that the increment `id` finds at `path`.
+    pub(crate) fn is_of_receiver(&mut self, path: &Path, found: Option<Digest>, id: u64) -> bool {
+        self.build_index();
+        self.index.as_ref().is_some_and(|index| index.is_of_receiver(path, found, id))
+    }
+
+    /// Records that a merge has written these entries of an increment.
+    pub(crate) fn add_merged(&mut self, manifest: &IncrementManifest, entries: &[&FolderEntry]) {
+        if let Some(index) = &mut self.index {
+            index.add_head(&manifest.head);
+            for entry in entries {
+                index.add(entry, |id| self.pruned.contains_key(&id));
+            }
+        }
+        if let Some(inbox) = &mut self.inbox {
+            inbox.forget_files();
+        }
+    }
+
+    fn index_and_inbox(&mut self) -> Option<(&MergedFiles, &mut InboxCopies)> {
+        self.inbox.as_ref()?;
+        self.build_index();
+        self.index.as_ref().zip(self.inbox.as_mut())
+    }
+
+    /// The files of an unreadable manifest are not found, and so are sent again when needed.
+    fn build_index(&mut self) {
+        if self.index.is_some() {
+            return;
+        }
+        let mut index = MergedFiles::default();
+        for manifest in self.files.keys().filter_map(|id| self.manifest(*id).ok()) {
+            index.add_head(&manifest.head);
+            let merged = self.merged(manifest.head.span.last);
+            for (at, entry) in manifest.entries.iter().enumerate() {
+                if merged.is_none_or(|merged| merged.has(at)) {
+                    index.add(entry, |id| self.is_pruned(id));
+                }
+            }
+        }
+        self.index = Some(index);
     }
 
     /// Returns the increments with the only copy of a file, if `copies` exist elsewhere. Without
@@ -148,25 +308,27 @@ impl FolderHistory {
         keeps_versions: bool,
     ) -> io::Result<BTreeSet<u64>> {
         let (mut needed, mut continued) = (BTreeSet::new(), HashSet::new());
+        let is_stored = |id| self.files.contains_key(&id) && !self.is_pruned(id);
         // The predecessor of the last increment, if the rest of its scan is here.
         let mut followed = None;
         for &id in self.files.keys().rev() {
             let IncrementManifest { head, entries } = self.manifest(id)?;
-            if head.ends_scan || followed == Some(id) {
+            // The rest of a scan may give a former version another name, as that of a rotated log.
+            let has_ended = head.ends_scan || followed == Some(id);
+            if has_ended {
                 followed = head.span.first.checked_sub(1);
             } else {
                 needed.insert(id);
             }
             for entry in entries {
                 let Some(digest) = entry.item().and_then(FolderItem::digest) else { continue };
-                let sources = entry.extents.iter().map(|extent| extent.increment);
                 if !continued.remove(&(entry.path.clone(), digest)) && !copies.contains(&digest) {
-                    needed.extend(sources.clone().chain([id]));
-                    if !sources.clone().all(|id| self.has(id)) {
+                    needed.extend(entry.sources().chain([id]));
+                    if !entry.sources().all(is_stored) {
                         continue;
                     }
                 }
-                let former = entry.former.filter(|_| !keeps_versions);
+                let former = entry.former.filter(|_| has_ended && !keeps_versions);
                 continued.extend(former.map(|former| (entry.path, former.digest)));
             }
         }
@@ -183,20 +345,34 @@ pub struct StoredContent<'a> {
 
 impl StoredContent<'_> {
     /// Writes the content, and then checks its digest.
-    pub fn copy_to(self, mut file: impl Write) -> io::Result<()> {
-        let mut hasher = Hasher::default();
-        for extent in self.extents {
-            let mut offset = u64::from(extent.offset);
-            let end = offset + u64::from(extent.bytes);
-            while offset < end {
-                let bytes = self.history.bytes_at(extent.increment, offset)?;
-                let bytes = &bytes[..bytes.len().min((end - offset) as usize)];
-                hasher.update(bytes);
-                file.write_all(bytes)?;
-                offset += bytes.len() as u64;
-            }
-        }
-        let is_intact = hasher.finish() == self.digest;
+    pub fn copy_to(self, file: impl Write) -> io::Result<()> {
+        let is_intact = self.history.copy(self.extents, file)? == self.digest;
         if is_intact { Ok(()) } else { Err(malformed("a file does not have its digest")) }
+    }
+}
+
+/// One value for each increment, with its bytes. A full cache starts again.
+struct ReadCache<T> {
+    values: HashMap<u64, (T, usize)>,
+    bytes: usize,
+}
+
+impl<T> Default for ReadCache<T> {
+    fn default() -> Self {
+        Self { values: HashMap::new(), bytes: 0 }
+    }
+}
+
+impl<T> ReadCache<T> {
+    fn get(&self, id: u64) -> Option<&T> {
+        self.values.get(&id).map(|(value, _)| value)
+    }
+
+    fn insert(&mut self, id: u64, value: T, bytes: usize) {
+        if self.bytes > CACHE_BYTES_MAX {
+            *self = Self::default();
+        }
+        self.bytes += bytes;
+        self.bytes -= self.values.insert(id, (value, bytes)).map_or(0, |(_, former)| former);
     }
 }

@@ -1,37 +1,19 @@
 //! `WaitingEntries`: the entries of an increment that are not merged yet. Later increments may have
 //! overtaken them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Bound;
 use std::path::Path;
 
-use serde::{Deserialize, Serialize};
-
 use crate::error::ExtractError;
+use crate::history::FolderHistory;
 use crate::manifest::{EntryChange, FolderEntry, IncrementManifest};
 use crate::merge::{EntryPlace, FolderMerge};
-
-/// One bit for each entry of an increment, which is set when it is merged.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MergedEntries(Vec<u8>);
-
-impl MergedEntries {
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    fn has(&self, index: usize) -> bool {
-        self.0.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1)
-    }
-
-    fn add(&mut self, index: usize) {
-        self.0.resize(self.0.len().max(index / 8 + 1), 0);
-        self.0[index / 8] |= 1 << (index % 8);
-    }
-}
+use crate::merged::MergedEntries;
 
 pub struct WaitingEntries<'a> {
+    manifest: &'a IncrementManifest,
     entries: &'a [FolderEntry],
     merged: &'a mut MergedEntries,
     /// The place of each waiting entry, by its index.
@@ -46,7 +28,35 @@ impl<'a> WaitingEntries<'a> {
         let waiting = (0..entries.len()).filter(|index| !merged.has(*index));
         let places = waiting.clone().map(|index| (index, EntryPlace::Folder)).collect();
         let current = waiting.map(|index| (entries[index].path(), index)).collect();
-        Self { entries, merged, places, current }
+        Self { manifest, entries, merged, places, current }
+    }
+
+    /// Returns whether a later increment has replaced one of these entries.
+    pub fn is_overtaken(&self) -> bool {
+        self.current.len() < self.places.len()
+    }
+
+    /// Returns whether the increments `arrived` have brought the last content of an entry.
+    pub fn is_completed_by(&self, arrived: &BTreeSet<u64>, history: &FolderHistory) -> bool {
+        self.places.keys().map(|index| &self.entries[*index]).any(|entry| {
+            history.absent_source(entry).is_none()
+                && entry.sources().any(|id| arrived.contains(&id))
+        })
+    }
+
+    /// Gives way to the merged entries of these later increments, which are in ascending order.
+    pub fn yield_to_merged(
+        &mut self,
+        later: impl IntoIterator<Item = u64>,
+        history: &mut FolderHistory,
+    ) -> io::Result<()> {
+        for id in later {
+            if !history.merged(id).is_some_and(MergedEntries::is_empty) {
+                let manifest = history.cached_manifest(id)?;
+                self.yield_to(&manifest, history.merged(id));
+            }
+        }
+        Ok(())
     }
 
     /// Gives way to the next later increment. `merged` is `None` if all of it is merged.
@@ -94,14 +104,20 @@ impl<'a> WaitingEntries<'a> {
     /// Merges each entry that it can, and returns the others with their errors.
     pub fn merge(self, merge: &mut FolderMerge<'_>) -> io::Result<Vec<(&'a Path, ExtractError)>> {
         let placed = self.places.iter().map(|(index, place)| (&self.entries[*index], *place));
-        let results = merge.apply(&placed.collect::<Vec<_>>())?;
+        let results = merge.apply(self.manifest.head.span.last, &placed.collect::<Vec<_>>())?;
         let mut failures = Vec::new();
-        for (index, result) in self.places.into_keys().zip(results) {
+        let mut written = Vec::new();
+        for ((index, place), result) in self.places.into_iter().zip(results) {
+            let entry = &self.entries[index];
             match result {
-                Ok(()) => self.merged.add(index),
-                Err(error) => failures.push((self.entries[index].path(), error)),
+                Ok(()) => {
+                    self.merged.add(index);
+                    written.extend((place != EntryPlace::Nowhere).then_some(entry));
+                }
+                Err(error) => failures.push((entry.path(), error)),
             }
         }
+        merge.history.add_merged(self.manifest, &written);
         Ok(failures)
     }
 }

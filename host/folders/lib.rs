@@ -3,10 +3,12 @@
 //!
 //! The sender's `scan` compares a folder with its `catalog`, and `packer` writes the increments.
 //! The receiver reads files from its `history` of increments, and `merge` writes them to a
-//! directory. Its `report` tells the sender what has arrived. Nothing here knows a key or a
+//! directory. After a `prune`, the `copies` in that directory have the content, and `merged` knows
+//! where. The receiver's `report` tells the sender what has arrived. Nothing here knows a key or a
 //! network.
 
 pub mod file_tree;
+pub mod staging;
 pub mod attributes;
 pub mod rules;
 pub mod stamp;
@@ -21,8 +23,10 @@ mod catalog;
 mod packer;
 mod content;
 mod scan;
+mod merged;
 mod copies;
 mod history;
+mod versions;
 mod merge;
 mod late;
 mod restore;
@@ -30,11 +34,13 @@ mod restore;
 use compute_base::{self as base, digest, storage};
 
 pub use self::catalog::FolderCatalog;
+pub use self::copies::{InboxCopies, KEPT, VERSIONS};
 pub use self::error::{ExtractError, ExtractResult};
-pub use self::history::{FolderHistory, IncrementState};
-pub use self::late::{MergedEntries, WaitingEntries};
+pub use self::history::{FolderHistory, IncrementContent, IncrementState, MissingFiles};
+pub use self::late::WaitingEntries;
 pub use self::manifest::{IncrementManifest, link_digest};
 pub use self::merge::{FolderMerge, MergeSite, digest_at};
+pub use self::merged::{INDEX_BYTES_MAX, MergedEntries};
 pub use self::packer::IncrementPacker;
 pub use self::report::{FolderReport, SentFolder};
 pub use self::restore::restore;

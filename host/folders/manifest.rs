@@ -122,7 +122,14 @@ impl IncrementManifest {
 
     /// Returns the increments that have the content of its files.
     pub fn sources(&self) -> BTreeSet<u64> {
-        self.entries.iter().flat_map(|it| &it.extents).map(|extent| extent.increment).collect()
+        self.entries.iter().flat_map(FolderEntry::sources).collect()
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        let of_entry = |it: &FolderEntry| {
+            size_of_val(it) + it.path.len() + size_of_val(&it.extents[..]) + it.target().len()
+        };
+        size_of_val(self) + self.entries.iter().map(of_entry).sum::<usize>()
     }
 
     /// Returns the bytes of all its files.
@@ -138,6 +145,15 @@ impl FolderEntry {
 
     pub(crate) fn bytes(&self) -> u64 {
         bytes_of(&self.extents)
+    }
+
+    /// Returns the increment of each extent.
+    pub(crate) fn sources(&self) -> impl Iterator<Item = u64> {
+        self.extents.iter().map(|extent| extent.increment)
+    }
+
+    fn target(&self) -> &[u8] {
+        if let Some(FolderItem::Link { target }) = self.item() { target } else { &[] }
     }
 
     pub(crate) const fn item(&self) -> Option<&FolderItem> {

@@ -1,7 +1,7 @@
 //! `FolderMerge`: applies entries to a folder that its owner may change too. No link is followed,
 //! and nothing is destroyed that the history cannot restore.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
@@ -12,15 +12,16 @@ use std::rc::Rc;
 
 use anyhow::anyhow;
 
-use crate::attributes::create_file;
+use crate::attributes::{PrivateAccess, create_file};
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
 use crate::digest::Digest;
 use crate::error::{ExtractError, ExtractResult};
-use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, begins_with, rename_new};
+use crate::file_tree::{PinnedDirectory, SHARED, begins_with, rename_new};
 use crate::history::FolderHistory;
-use crate::manifest::{EntryChange, FolderEntry, FolderItem, link_digest};
+use crate::manifest::{EntryChange, FolderEntry, FolderItem, FormerVersion, link_digest};
 use crate::rules::{check_replaceable, is_of_node};
+use crate::staging::StagingArea;
 use crate::stamp::WriteStamp;
 use crate::storage::{digest_of, if_exists};
 
@@ -31,6 +32,9 @@ pub trait MergeSite {
 
     /// Creates a directory for what the merge displaces.
     fn create_kept(&mut self) -> anyhow::Result<PinnedDirectory>;
+
+    /// Called after a file that the receiver has written was moved to the last such directory.
+    fn note_conflict(&mut self, _path: &Path) {}
 }
 
 /// The destination of an entry.
@@ -47,15 +51,26 @@ pub struct FolderMerge<'a> {
     pub(crate) history: &'a mut FolderHistory,
     /// Set if the history will keep its former versions, so that the folder need not.
     pub trusts_history: bool,
+    pub access: PrivateAccess,
+    /// The increment whose entries are applied.
+    id: u64,
     restorable: HashSet<Digest>,
     above: &'a PinnedDirectory,
     name: &'a Path,
     staging: &'a PinnedDirectory,
     site: &'a mut dyn MergeSite,
     nodes: NodeFiles,
-    kept: Option<PinnedDirectory>,
+    kept: Option<Rc<PinnedDirectory>>,
+    /// The deleted files that were kept, although they were as their sender had them.
+    deleted: Vec<KeptFile>,
     /// The directory of the last entry. This and all other paths begin with `name`.
     last: Option<(PathBuf, Rc<PinnedDirectory>)>,
+}
+
+struct KeptFile {
+    directory: Rc<PinnedDirectory>,
+    path: PathBuf,
+    digest: Digest,
 }
 
 impl<'a> FolderMerge<'a> {
@@ -71,6 +86,8 @@ impl<'a> FolderMerge<'a> {
         Self {
             history,
             trusts_history: false,
+            access: PrivateAccess::Owner,
+            id: 0,
             restorable: HashSet::new(),
             above,
             name,
@@ -78,39 +95,91 @@ impl<'a> FolderMerge<'a> {
             site,
             nodes,
             kept: None,
+            deleted: Vec::new(),
             last: None,
         }
     }
 
-    /// Returns the result of each entry, when all are on disk.
+    /// Returns the result of each entry of the increment `id`, when all are on disk.
     pub(crate) fn apply(
         &mut self,
+        id: u64,
         entries: &[(&FolderEntry, EntryPlace)],
     ) -> io::Result<Vec<ExtractResult<()>>> {
-        let staging = self.staging;
-        let new = |index: usize| staging.join(index.to_string());
-        let mut results = Vec::new();
+        self.id = id;
+        let mut area = StagingArea::new(self.staging)?;
+        let mut stages = HashMap::new();
+        let mut staged = Vec::new();
+        let mut successors = Vec::new();
         for (index, (entry, place)) in entries.iter().enumerate() {
-            let staged =
-                if *place == EntryPlace::Nowhere { Ok(()) } else { self.stage(entry, &new(index)) };
-            results.push(staged.inspect_err(|_| drop(fs::remove_file(new(index)))));
+            let new = self.stage_for(entry, &mut area, &mut stages).and_then(|stage| {
+                let new = stage.join(index.to_string());
+                if *place != EntryPlace::Nowhere {
+                    self.stage(entry, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
+                }
+                Ok(new)
+            });
+            successors.extend((new.is_ok() && *place == EntryPlace::Folder).then_some(*entry));
+            staged.push(new);
         }
-        if results.iter().all(Result::is_err) {
-            return Ok(results);
+        if staged.iter().all(Result::is_err) {
+            return Ok(staged.into_iter().map(|new| new.map(drop)).collect());
         }
         if self.trusts_history {
-            let former = entries.iter().filter_map(|(entry, _)| entry.former.as_ref());
-            self.restorable = self.history.restorable(former);
+            let part = self.staging.join("part");
+            let reserve = &mut |bytes| self.site.reserve(bytes);
+            self.restorable = self.history.preserve_versions(&successors, &part, reserve);
         }
-        rustix::fs::syncfs(&staging.0)?;
-        for (index, ((entry, place), result)) in entries.iter().zip(&mut results).enumerate() {
-            if result.is_ok() {
-                let placed = self.place(entry, *place, &new(index));
-                *result = placed.inspect_err(|_| drop(fs::remove_file(new(index))));
+        rustix::fs::syncfs(&self.staging.0)?;
+        let mut results = Vec::new();
+        for ((entry, place), new) in entries.iter().zip(staged) {
+            results.push(new.and_then(|new| {
+                self.place(entry, *place, &new).inspect_err(|_| drop(fs::remove_file(&new)))
+            }));
+        }
+        rustix::fs::syncfs(&self.staging.0)?;
+        let written = entries.iter().zip(&results).filter_map(|((entry, place), result)| {
+            entry.item()?.file_digest().filter(|_| result.is_ok() && *place == EntryPlace::Folder)
+        });
+        self.remove_renamed(&written.collect());
+        Ok(results)
+    }
+
+    /// Removes the kept copies of files that are now on disk under another name. Until then, each
+    /// was the only copy of pruned content. `prune` removes a copy that stays.
+    fn remove_renamed(&mut self, written: &HashSet<Digest>) {
+        for KeptFile { directory, path, digest } in std::mem::take(&mut self.deleted) {
+            let remove = |path: &Path, remove: fn(PathBuf) -> io::Result<()>| {
+                let (parent, name) = split(path);
+                directory.open(parent).and_then(|parent| remove(parent.join(name))).is_ok()
+            };
+            if self.trusts_history && written.contains(&digest) && remove(&path, fs::remove_file) {
+                path.ancestors().skip(1).all(|above| remove(above, fs::remove_dir));
             }
         }
-        rustix::fs::syncfs(&staging.0)?;
-        Ok(results)
+    }
+
+    /// Returns the directory in which to create the file of an entry. `stages` has the known ones.
+    fn stage_for(
+        &self,
+        entry: &FolderEntry,
+        area: &mut StagingArea<'_>,
+        stages: &mut HashMap<PathBuf, PathBuf>,
+    ) -> ExtractResult<PathBuf> {
+        let path = self.name.join(entry.path());
+        let (parent, _) = split(&path);
+        if let Some(stage) = stages.get(parent) {
+            return Ok(stage.clone());
+        }
+        // The directories that the merge creates inherit from the last one that exists.
+        let mut place = self.above.open("")?;
+        for name in parent {
+            let Ok(below) = place.open(name) else { break };
+            place = below;
+        }
+        let stage = area.like(&place)?.join("");
+        stages.insert(parent.to_owned(), stage.clone());
+        Ok(stage)
     }
 
     fn stage(&mut self, entry: &FolderEntry, new: &Path) -> ExtractResult<()> {
@@ -119,7 +188,7 @@ impl<'a> FolderMerge<'a> {
                 let content =
                     self.history.content(entry, *digest).map_err(ExtractError::of_content)?;
                 self.site.reserve(entry.bytes()).map_err(ExtractError::Quota)?;
-                create_file(new, *attributes, |file| content.copy_to(file))
+                create_file(new, *attributes, self.access, |file| content.copy_to(file))
                     .map_err(ExtractError::of_content)?;
             }
             Some(FolderItem::Link { target }) => {
@@ -138,9 +207,12 @@ impl<'a> FolderMerge<'a> {
             (EntryChange::Put(FolderItem::Directory { is_private }), EntryPlace::Folder) => {
                 let own = u128::from(*is_private) << entry.path().iter().count();
                 let directory = self.create_directory(&path, entry.private_above | own)?;
-                if *is_private {
+                let mode = directory.0.metadata()?.permissions().mode();
+                let excess = mode & SHARED & !self.access.mode();
+                // A needless change would clear the setgid bit, unless we are in the group.
+                if *is_private && excess != 0 {
                     // FAT has no modes.
-                    let _ = directory.0.set_permissions(Permissions::from_mode(PRIVATE));
+                    let _ = directory.0.set_permissions(Permissions::from_mode(mode & !excess));
                 }
             }
             (EntryChange::Put(_), EntryPlace::Folder) => {
@@ -168,10 +240,13 @@ impl<'a> FolderMerge<'a> {
     ) -> ExtractResult<()> {
         if let Some(metadata) = if_exists(old.symlink_metadata())? {
             check_replaceable(old, &self.nodes)?;
-            if self.is_restorable(entry, new, old) {
+            let found = digest_at(old);
+            if self.is_restorable(entry, new, old, found) {
                 return Ok(fs::rename(new, old)?);
             }
-            if !metadata.is_dir() || fs::remove_dir(old).is_err() {
+            if !metadata.is_dir() {
+                self.displace(old, path, found, entry.former.as_ref())?;
+            } else if fs::remove_dir(old).is_err() {
                 self.keep(old, path)?;
             }
         }
@@ -195,16 +270,30 @@ impl<'a> FolderMerge<'a> {
                 removed => Ok(removed?),
             };
         }
-        match self.is_restorable(entry, new, old) {
-            true => Ok(fs::remove_file(old)?),
-            false => self.keep(old, path),
+        let found = digest_at(old);
+        if self.is_restorable(entry, new, old, found) {
+            return Ok(fs::remove_file(old)?);
         }
+        self.displace(old, path, found, entry.former.as_ref())?;
+        if let Some(digest) = found
+            && let Some(directory) = self.kept.clone()
+            && entry.former.as_ref().is_some_and(|former| former.digest == digest)
+        {
+            self.deleted.push(KeptFile { directory, path: path.to_owned(), digest });
+        }
+        Ok(())
     }
 
     /// Returns whether nothing is lost with `old`: it is the entry's own version, or its former one
     /// and also in the history, or at the beginning of `new`.
-    fn is_restorable(&self, entry: &FolderEntry, new: &Path, old: &Path) -> bool {
-        let Some(found) = digest_at(old) else { return false };
+    fn is_restorable(
+        &self,
+        entry: &FolderEntry,
+        new: &Path,
+        old: &Path,
+        found: Option<Digest>,
+    ) -> bool {
+        let Some(found) = found else { return false };
         let is_former = entry.former.as_ref().is_some_and(|former| former.digest == found);
         entry.item().and_then(FolderItem::digest) == Some(found)
             || (is_former && self.restorable.contains(&found))
@@ -225,12 +314,14 @@ impl<'a> FolderMerge<'a> {
             reached.push(name);
             let found = if_exists(directory.join(name).symlink_metadata())?;
             if found.as_ref().is_some_and(|found| !found.is_dir()) {
-                check_replaceable(&directory.join(name), &self.nodes)?;
-                self.keep(&directory.join(name), &reached)?;
+                let old = directory.join(name);
+                check_replaceable(&old, &self.nodes)?;
+                self.displace(&old, &reached, digest_at(&old), None)?;
             }
             if !found.is_some_and(|found| found.is_dir()) {
                 self.site.reserve(0).map_err(ExtractError::Quota)?;
-                directory.create(name, if private >> depth & 1 == 1 { PRIVATE } else { SHARED })?;
+                let mode = if private >> depth & 1 == 1 { self.access.mode() } else { SHARED };
+                directory.create(name, mode)?;
             }
             directory = directory.open(name)?;
             if is_of_node(&directory, &self.nodes) {
@@ -240,18 +331,35 @@ impl<'a> FolderMerge<'a> {
         Ok(self.last.insert((reached, Rc::new(directory))).1.clone())
     }
 
+    /// Keeps a file or link with the digest `found`, which is a conflict unless the peer has sent it.
+    fn displace(
+        &mut self,
+        old: &Path,
+        path: &Path,
+        found: Option<Digest>,
+        former: Option<&FormerVersion>,
+    ) -> ExtractResult<()> {
+        self.keep(old, path)?;
+        let below = path.strip_prefix(self.name).unwrap_or(path);
+        let is_former = former.is_some_and(|former| Some(former.digest) == found);
+        if !is_former && self.history.is_of_receiver(below, found, self.id) {
+            self.site.note_conflict(path);
+        }
+        Ok(())
+    }
+
     /// Moves `from` to `path` in the directory of kept files.
     fn keep(&mut self, from: &Path, path: &Path) -> ExtractResult<()> {
         let kept = match &mut self.kept {
             Some(kept) => kept,
-            none => none.insert(self.site.create_kept()?),
+            none => none.insert(Rc::new(self.site.create_kept()?)),
         };
         let (parent, name) = split(path);
         let mut directory = kept.open("")?;
         for name in parent {
             if if_exists(directory.open(name))?.is_none() {
                 self.site.reserve(0).map_err(ExtractError::Quota)?;
-                directory.create(name, PRIVATE)?;
+                directory.create(name, self.access.mode())?;
             }
             directory = directory.open(name)?;
         }

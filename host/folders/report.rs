@@ -13,35 +13,41 @@ const OTHER_RANGES_MAX: usize = 16;
 pub struct FolderReport {
     /// The increments that have arrived, and were not lost since.
     held: SpanSet,
-    /// Those of them whose content was removed on purpose.
+    /// Those of them whose content is neither in the store nor in the inbox.
     pruned: SpanSet,
-    /// Those of them that refer to content which is not stored.
+    /// Those of them that refer to content which is not held.
     incomplete: SpanSet,
-    /// The newest increment that the sender of a later one did not know.
+    /// The newest increment that the sender of a later one did not know, or that a lost inbox had.
     forked: u64,
 }
 
 impl FolderReport {
-    /// Adds the next increment by id. `lacks` is an increment whose content it needs.
-    pub fn add(&mut self, span: IncrementSpan, is_pruned: bool, lacks: Option<u64>) {
-        if span.first <= self.held.newest() {
-            self.forked = self.held.newest();
-        }
+    /// Adds an increment, in any order.
+    pub fn add(&mut self, span: IncrementSpan) {
         self.held.insert(span);
-        if is_pruned {
-            self.pruned.insert(span);
-        }
-        if let Some(id) = lacks {
-            self.incomplete.insert(span);
-            // The spans of a fork cover ids that never arrived.
-            if self.held.contains(id) {
-                self.pruned.insert(IncrementSpan::of_id(id));
-            }
-        }
-        self.limit();
     }
 
-    fn limit(&mut self) {
+    /// States that the sender must not refer to the content of an increment.
+    pub fn add_removed(&mut self, span: IncrementSpan) {
+        self.pruned.insert(span);
+    }
+
+    /// States that an increment needs the content of the increment `lacks`.
+    pub fn add_incomplete(&mut self, span: IncrementSpan, lacks: u64) {
+        self.incomplete.insert(span);
+        // The spans of a fork cover ids that never arrived.
+        if self.held.contains(lacks) {
+            self.pruned.insert(IncrementSpan::of_id(lacks));
+        }
+    }
+
+    /// Lets the sender list the entries of the increments up to `id` again.
+    pub fn add_fork(&mut self, id: u64) {
+        self.forked = self.forked.max(id);
+    }
+
+    /// Shortens the report for its way to the sender.
+    pub fn limit(&mut self) {
         self.held.shrink_to(HELD_RANGES_MAX);
         self.pruned.widen_to(OTHER_RANGES_MAX);
         self.incomplete.widen_to(OTHER_RANGES_MAX);

@@ -23,7 +23,7 @@ pub fn restore(
             sum.toggle(entry.path(), item);
             current.push((entry, EntryPlace::Folder));
         }
-        for (result, (entry, _)) in merge.apply(&current)?.into_iter().zip(current) {
+        for (result, (entry, _)) in merge.apply(id, &current)?.into_iter().zip(current) {
             result.or_else(|error| on_failure(entry.path(), error.into()))?;
         }
         if sum == newest.head.sum {

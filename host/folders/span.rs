@@ -64,6 +64,20 @@ impl SpanSet {
         self.0.iter().any(|it| it.first <= span.first && span.last <= it.last)
     }
 
+    /// Returns the parts of `span` that the set lacks.
+    pub fn gaps_in(&self, mut span: IncrementSpan) -> Vec<IncrementSpan> {
+        let mut gaps = Vec::new();
+        let start = self.0.partition_point(|it| it.last < span.first);
+        for range in self.0[start..].iter().take_while(move |it| it.first <= span.last) {
+            if span.first < range.first {
+                gaps.push(IncrementSpan { first: span.first, last: range.first - 1 });
+            }
+            span.first = range.last.saturating_add(1);
+        }
+        gaps.extend((!span.is_empty()).then_some(span));
+        gaps
+    }
+
     pub fn ranges(&self) -> &[IncrementSpan] {
         &self.0
     }

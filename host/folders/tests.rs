@@ -179,6 +179,28 @@ fn a_part_of_the_content_is_needed_until_it_has_a_copy() {
 }
 
 #[test]
+fn a_difference_has_each_missing_byte_once() {
+    let bytes_of = |extents: &[ContentExtent]| -> Vec<(u64, u32)> {
+        let of = |it: &ContentExtent| (it.offset..it.offset + it.bytes).zip([it.increment; 99]);
+        extents.iter().flat_map(of).map(|(offset, id)| (id, offset)).collect()
+    };
+    for seed in 0..200 {
+        let random = Digest::of(&[seed]);
+        let extents = random.as_bytes().chunks(2).map(|pair| ContentExtent {
+            increment: (pair[0] % 2).into(),
+            offset: (pair[0] / 2).into(),
+            bytes: (1 + pair[1] % 40).into(),
+        });
+        let extents: Vec<_> = extents.collect();
+        let (wanted, others) = extents.split_at(8);
+        let mut found = bytes_of(&versions::difference(wanted.iter(), others));
+        found.sort_unstable();
+        let [wanted, others] = [wanted, others].map(|it| BTreeSet::from_iter(bytes_of(it)));
+        assert!(found.iter().eq(wanted.difference(&others)), "{seed}");
+    }
+}
+
+#[test]
 fn a_sum_depends_only_on_its_items() {
     let sum = |paths: &[&str]| {
         let (mut sum, item) = (FolderSum::default(), FolderItem::Directory { is_private: false });

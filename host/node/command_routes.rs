@@ -65,6 +65,8 @@ impl LockedDataDir {
     /// Returns the route of commands to the courier, which each of them opens.
     pub fn courier_routes(self) -> Router {
         let directory = self.directory.clone();
+        let configured = directory.clone();
+        let inbox = move || Some(configured.path().join(configured.config().ok()?.courier.inbox?));
         // The closure takes all of `self`, and so keeps the directory locked.
         let open = move || {
             let signer = signer(&self.keyring())?;
@@ -74,6 +76,7 @@ impl LockedDataDir {
             turns: directory.turns("courier"),
             state: directory.state(),
             cache: directory.cache(),
+            inbox: Box::new(inbox),
             open: Box::new(open),
             open_market: Box::new(move || {
                 let open = || open_market(&directory, &directory.complete_config()?);

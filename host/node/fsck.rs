@@ -43,13 +43,14 @@ impl DataDir {
         let config = self.config();
         let mut problems = texts(config.as_ref().err());
         let config = config.unwrap_or_default();
+        let inbox = config.courier.inbox.as_ref().map(|inbox| self.path().join(inbox));
         let checks: [StoreCheck; 9] = [
             &|| Ok(self.check_required()),
             &|| Ok(ProofStore::inspect(&path("proofs")).map(|()| Vec::new())?),
             &|| Ok(texts(TaskStore::inspect(&path("accepted"))?)),
             &|| Ok(texts(tasks::inspect::<VideoWork>(&path("film-tasks"))?)),
             &|| Ok(texts(tasks::inspect::<SplitWork>(&path("split-tasks"))?)),
-            &|| Ok(CourierStore::inspect(&self.state())?),
+            &|| Ok(CourierStore::inspect(&self.state(), inbox.as_deref())?),
             &|| Ok(texts(crate::courier::check_peers(&self.state()).err())),
             &|| self.check_programs(&config),
             &|| Ok(texts(prices::inspect(&self.path().join(&config.prices.file), &config.prices))),

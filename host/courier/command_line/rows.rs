@@ -77,11 +77,11 @@ fn acknowledged(acknowledged: &Acknowledged) -> Vec<String> {
 }
 
 fn received(received: &ReceivedBundle) -> Vec<String> {
-    let ReceivedBundle { carrier, carrier_name, path, inbox_problem, .. } = received;
+    let ReceivedBundle { carrier, carrier_name, path, .. } = received;
     let mut place =
         if received.is_stored { path.display().to_string() } else { "dropped".to_owned() };
     place.extend(received.mark().map(|mark| format!(" ({mark})")));
-    place.extend(inbox_problem.as_ref().map(|problem| format!(" (not in the inbox: {problem})")));
+    place.extend(received.inbox_notes().map(|note| format!(" ({note})")));
     vec![
         received.id.to_string(),
         received.name.as_ref().map_or("", |name| name.as_str()).to_owned(),

@@ -7,7 +7,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
 use anyhow::{Context as _, bail, ensure};
-use compute_folders::{FolderHistory, FolderMerge, IncrementManifest, MergeSite, restore};
+use compute_folders::attributes::PrivateAccess;
+use compute_folders::{
+    FolderHistory, FolderMerge, InboxCopies, IncrementContent, IncrementManifest, MergeSite,
+    restore,
+};
 use compute_interface::client::runtime;
 use compute_interface::terminal::{ExitStatus, print_error, print_one};
 use serde_json::json;
@@ -18,8 +22,8 @@ use crate::base::text::printable;
 use crate::commands::INTERRUPTED;
 use crate::directory_in;
 use crate::events::CourierEvent;
-use crate::extract::{BundledFile, ExtractedFile, TEMPORARY};
-use crate::file_tree::{PinnedDirectory, TreeLikeness, rename_new};
+use crate::extract::{BundledFile, ExtractedFile};
+use crate::file_tree::{PinnedDirectory, TEMPORARY, TreeLikeness, rename_new};
 use crate::key::{KeyOwner, NodeKey, PublicKey};
 use crate::store::{CourierStore, StoredIncrement};
 use crate::wire::BundleName;
@@ -43,12 +47,13 @@ pub fn save(
     let store = directory_in(&node.state);
     let mut inbox = None;
     let on_event = |event| match event {
-        CourierEvent::Increment { id, bundle, is_pruned } => {
-            history.add(id, StoredIncrement::path_in(&store, &bundle, is_pruned), is_pruned);
+        CourierEvent::Increment { id, bundle, is_pruned, merged } => {
+            let content =
+                if is_pruned { IncrementContent::InInbox } else { IncrementContent::Stored };
+            history.add(id, StoredIncrement::path_in(&store, &bundle, is_pruned), content);
+            history.set_merged(id, merged);
         }
-        CourierEvent::InboxOfPeer { path } => {
-            inbox = fs::File::open(path).ok().map(PinnedDirectory)
-        }
+        CourierEvent::InboxOfPeer { path } => inbox = Some(PathBuf::from(path)),
         other => found = Some(other),
     };
     session.send(command, on_event, std::future::pending())?;
@@ -65,7 +70,8 @@ pub fn save(
             .and_then(|file| Ok(file.unseal(|to| secret_key(to, options.key.as_deref(), node))?))
             .and_then(|file| {
                 write(&file.file_name(&received.id), options, |directory| {
-                    Ok(file.extract(directory, received.attributes, |_| Ok(()))?)
+                    let access = PrivateAccess::Owner;
+                    Ok(file.extract(directory, received.attributes, access, |_| Ok(()))?)
                 })
             })
     };
@@ -103,11 +109,11 @@ impl MergeSite for SaveSite<'_> {
     }
 }
 
-/// Writes a folder as of an increment.
+/// Writes a folder as of an increment. `inbox` is the directory of its peer there.
 fn write_folder(
     increment: &Path,
     mut history: FolderHistory,
-    inbox: Option<PinnedDirectory>,
+    inbox: Option<PathBuf>,
     options: &SaveOptions,
     is_interrupted: &AtomicBool,
     status: &mut ExitStatus,
@@ -115,9 +121,10 @@ fn write_folder(
     let manifest = IncrementManifest::read(increment)?;
     let name: BundleName = manifest.head.name.parse()?;
     let name = name.file_name();
-    if let Some(copy) = inbox.and_then(|inbox| inbox.open(name).ok()) {
-        history.use_copies_in(copy, u64::MAX)?;
-    }
+    history.use_inbox(inbox.and_then(|of_peer| {
+        let inbox = PinnedDirectory(fs::File::open(of_peer.parent()?).ok()?);
+        Some(InboxCopies::new(inbox, of_peer.file_name()?.to_str()?, name))
+    }));
     write(name, options, |above| {
         let new = ExtractedFile::begin(above, name)?;
         let (_guard, staging) = above.create_unique(TEMPORARY)?;

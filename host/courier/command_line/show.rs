@@ -63,9 +63,6 @@ pub fn text(event: &CourierEvent) -> Table {
         CourierEvent::Flushed(summary) => summed_up(summary),
         CourierEvent::Receipt(receipt) => receipt_line(receipt),
         CourierEvent::Acknowledged(acknowledged) => acknowledged_line(acknowledged),
-        CourierEvent::Received(received @ ReceivedBundle { inbox_problem: Some(problem), .. }) => {
-            format!("{}  (not in the inbox: {})", received_line(received), printable(problem))
-        }
         CourierEvent::Received(received) => received_line(received),
         CourierEvent::Revived { id, expires_ms } => {
             format!("{id}  to be tried until {}", timestamp(*expires_ms))
@@ -132,7 +129,7 @@ fn flush(event: &FlushEvent) -> Table {
 }
 
 fn pruned(totals: &PruneTotals) -> Table {
-    let PruneTotals { bundles, files, bytes, only_copy_bytes, has_inbox, dry_run } = *totals;
+    let PruneTotals { bundles, files, bytes, only_copy_bytes, has_inbox, dry_run, .. } = *totals;
     let line = format!(
         "{} {}; bundles: {}, kept files: {}",
         if dry_run { "would free" } else { "freed" },
@@ -147,7 +144,10 @@ fn pruned(totals: &PruneTotals) -> Table {
         true => "the inbox has no other copy of their files",
         false => "config.toml names no `courier.inbox` that could have other copies",
     };
-    let remedy = "--versions removes former versions, and --force all";
+    let remedy = match totals.versions {
+        true => "--force removes them too",
+        false => "--versions removes former versions, and --force all",
+    };
     Table::Noted(line, format!("{} stay, because {reason}; {remedy}", HumanBytes(only_copy_bytes)))
 }
 
@@ -252,7 +252,8 @@ fn received_line(received: &ReceivedBundle) -> String {
     let (stored, bytes) = (timestamp(*stored_ms), HumanBytes(bundle.bytes));
     let name = column(name.as_ref());
     let age = received.mark().map_or_else(String::new, |mark| format!("({mark})  "));
-    printable(&format!("{id}  {bytes}  {sender} by {by}  {stored}  {name}{age}{place}"))
+    let notes: String = received.inbox_notes().map(|note| format!("  ({note})")).collect();
+    printable(&format!("{id}  {bytes}  {sender} by {by}  {stored}  {name}{age}{place}{notes}"))
 }
 
 fn rewards_lines(rewards: &Rewards) -> String {

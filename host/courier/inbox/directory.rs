@@ -5,15 +5,16 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_folders::KEPT;
+use compute_folders::attributes::PrivateAccess;
 use compute_folders::rules::{check_replaceable, is_of_node};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
+use super::STAGING;
 use super::space::InboxReservation;
-use super::{KEPT, STAGING};
 use crate::base::node_files::NodeFiles;
 use crate::base::time::timestamp;
-use crate::extract::TEMPORARY;
-use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, TreeLikeness, rename_new};
+use crate::file_tree::{PRIVATE, PinnedDirectory, SHARED, TEMPORARY, TreeLikeness, rename_new};
 use crate::key::KeyName;
 use crate::storage::if_exists;
 
@@ -24,23 +25,31 @@ pub struct InboxDirectory {
     /// Absolute path of the node's state directory.
     state: PathBuf,
     nodes: NodeFiles,
+    access: PrivateAccess,
 }
 
 /// The place of a bundle: `PEER/NAME`.
 pub struct InboxPlace<'a> {
     inbox: &'a InboxDirectory,
     pub directory: PinnedDirectory,
-    peer: &'a str,
+    pub peer: &'a str,
     name: &'a str,
 }
 
+/// A new directory `.kept/PEER/TIME-ID`.
+pub struct KeptDirectory {
+    pub directory: PinnedDirectory,
+    /// Its path in the inbox.
+    pub path: PathBuf,
+}
+
 impl InboxDirectory {
-    pub fn open(path: &Path, state: &Path) -> anyhow::Result<Self> {
-        Self::create(path, state)
+    pub fn open(path: &Path, state: &Path, access: PrivateAccess) -> anyhow::Result<Self> {
+        Self::create(path, state, access)
             .with_context(|| format!("cannot use `{}` as the inbox", path.display()))
     }
 
-    fn create(path: &Path, state: &Path) -> anyhow::Result<Self> {
+    fn create(path: &Path, state: &Path, access: PrivateAccess) -> anyhow::Result<Self> {
         let is_new = !path.exists();
         let root = PinnedDirectory::create_all(path)?;
         let nodes = NodeFiles::default();
@@ -62,7 +71,7 @@ impl InboxDirectory {
         }
         // On a file system without locks, nobody gets the exclusive one either.
         let _ = staging.0.lock_shared();
-        Ok(Self { root, staging, state: std::path::absolute(state)?, nodes })
+        Ok(Self { root, staging, state: std::path::absolute(state)?, nodes, access })
     }
 
     /// Returns the place of a bundle, unless its peer's directory belongs to a node.
@@ -86,19 +95,30 @@ impl InboxPlace<'_> {
             .with_context(|| format!("cannot replace `{}/{}`", self.peer, self.name))
     }
 
-    /// Creates `.kept/PEER/TIME-ID`. Returns it, and a function that removes it if it is empty.
     pub fn create_kept(
         &self,
         reservation: &mut InboxReservation<'_>,
         now_ms: u64,
-    ) -> anyhow::Result<(PinnedDirectory, impl FnOnce() + use<>)> {
+    ) -> anyhow::Result<KeptDirectory> {
         reservation.add_entry(0)?;
-        let all = subdirectory(&self.inbox.root, KEPT, PRIVATE)?;
-        let copies = subdirectory(&all, self.peer, PRIVATE).context(KEPT)?;
-        let (guard, kept) = copies.create_unique(&kept_prefix(now_ms)).context(KEPT)?;
-        copies.flush()?;
-        let name = guard.keep().file_name().unwrap_or_default().to_owned();
-        Ok((kept, move || drop(fs::remove_dir(copies.join(name)))))
+        let mode = self.inbox.access.mode();
+        let all = subdirectory(&self.inbox.root, KEPT, mode)?;
+        let above = subdirectory(&all, self.peer, mode).context(KEPT)?;
+        let (guard, directory) =
+            above.create_unique_with(&kept_prefix(now_ms), mode).context(KEPT)?;
+        above.flush()?;
+        let path =
+            Path::new(KEPT).join(self.peer).join(guard.keep().file_name().unwrap_or_default());
+        Ok(KeptDirectory { directory, path })
+    }
+
+    /// Removes a directory of kept files if it is empty.
+    pub fn remove_unused(&self, kept: &Path) {
+        if let Some((above, name)) = kept.parent().zip(kept.file_name())
+            && let Ok(above) = self.inbox.root.open(above)
+        {
+            drop(fs::remove_dir(above.join(name)));
+        }
     }
 
     /// Moves `new` here, and returns when its name is on disk.
@@ -114,9 +134,10 @@ impl InboxPlace<'_> {
             rename_new(new, &path).with_context(context)?;
             reservation.commit();
         } else if TreeLikeness::of(new, &path) != TreeLikeness::Identical {
-            let (kept, remove_if_empty) = self.create_kept(&mut reservation, now_ms)?;
+            let KeptDirectory { directory: kept, path: of_kept } =
+                self.create_kept(&mut reservation, now_ms)?;
             if let Err(error) = replace(new, &path, &kept.join(self.name)) {
-                remove_if_empty();
+                self.remove_unused(&of_kept);
                 return Err(error).with_context(context);
             }
             reservation.commit();

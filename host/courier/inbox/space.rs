@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::Context as _;
+use compute_folders::{KEPT, VERSIONS};
 use parking_lot::Mutex;
 
-use super::{KEPT, REST_TO_WORK};
+use super::REST_TO_WORK;
 use crate::base::shares::{Owner, Shares};
 use crate::file_tree::{PinnedDirectory, walk};
 use crate::key::KeyName;
@@ -119,7 +120,7 @@ impl InboxSpace {
     fn count(&self, root: &PinnedDirectory, owner: &InboxOwner) -> io::Result<()> {
         let before = self.shares.lock().published.get(owner).copied().unwrap_or_default();
         let mut found = InboxUse::default();
-        for top in [root.join(owner.0.as_str()), root.join(KEPT).join(owner.0.as_str())] {
+        for top in ["", KEPT, VERSIONS].map(|above| root.join(above).join(owner.0.as_str())) {
             walk(&top, &mut |path, metadata| {
                 if path != top {
                     found.add(InboxUse::of_entry(metadata.len()));

@@ -29,7 +29,7 @@ use crate::args::CourierCommand;
 use crate::commands::{INTERRUPTED, execute};
 use crate::events::CourierEvent;
 use crate::storage::{HeldStore, StorageError, StoreTurns, if_exists};
-use crate::store::CourierStore;
+use crate::store::{CourierStore, FsckReport};
 use crate::{Courier, directory_in};
 
 type HeldCourier = Arc<HeldStore<Arc<Courier>>>;
@@ -43,6 +43,8 @@ pub struct ClosedCourier {
     pub state: PathBuf,
     /// Directory for temporary files.
     pub cache: PathBuf,
+    /// Returns the inbox that the config names.
+    pub inbox: Box<dyn Fn() -> Option<PathBuf> + Send + Sync>,
     pub open: StoreOpener<Courier>,
     /// Opens the ledger of rewards. Other commands wait for it until the result is dropped.
     pub open_market: StoreOpener<Arc<HeldStore<Arc<Market>>>>,
@@ -83,8 +85,7 @@ impl ClosedCourier {
                 block_in_place(|| self.turns.lock_unless(|| self.is_served()))?
             {
                 // Nothing else has the store open, so what is damaged can be rebuilt.
-                let report = block_in_place(|| CourierStore::fsck(&directory_in(&self.state)))?;
-                reply(CourierEvent::Checked(report));
+                reply(CourierEvent::Checked(block_in_place(|| self.fsck())?));
                 return Ok(());
             }
             let is_done = tokio::select! {
@@ -100,6 +101,12 @@ impl ClosedCourier {
         };
         let work = execute(&courier, request, bundle, |event| delegated.reply(event), interrupted);
         if is_long { self.serve_during(work, &courier).await } else { work.await }
+    }
+
+    fn fsck(&self) -> anyhow::Result<FsckReport> {
+        let (store, mut report) = CourierStore::open_checked(&directory_in(&self.state))?;
+        store.check_inbox((self.inbox)().as_deref(), &mut report)?;
+        Ok(report)
     }
 
     /// Opens the store, or returns `None` while a long command has it.

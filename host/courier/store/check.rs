@@ -262,6 +262,7 @@ impl CourierStore {
                 ));
             }
         }
+        self.note_revision();
         Ok(Some(false))
     }
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use compute_folders::{
-    IncrementManifest, IncrementSpan, IncrementState, MergedEntries, SentFolder,
+    IncrementContent, IncrementManifest, IncrementSpan, IncrementState, MergedEntries, SentFolder,
 };
 use serde::{Deserialize, Serialize};
 
@@ -14,9 +14,10 @@ use super::{CourierChange, CourierStore, CourierStoreError, decode, keys};
 use crate::base::private_file;
 use crate::key::PublicKey;
 use crate::proof::Blob;
+use crate::storage::Database;
 use crate::wire::{CourierFileId, ReceiptId};
 
-const PRUNED: &str = "pruned";
+pub const PRUNED: &str = "pruned";
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ReceivedFolder {
@@ -31,7 +32,11 @@ impl ReceivedFolder {
     }
 
     fn key(&self, span: IncrementSpan) -> Vec<u8> {
-        [&keys::increments_of(&self.carrier, &self.file)[..], &span.last.to_be_bytes()].concat()
+        self.key_of_id(span.last)
+    }
+
+    fn key_of_id(&self, id: u64) -> Vec<u8> {
+        [&keys::increments_of(&self.carrier, &self.file)[..], &id.to_be_bytes()].concat()
     }
 }
 
@@ -119,9 +124,30 @@ impl CourierStore {
     pub(crate) fn increments(
         &self,
         folder: &ReceivedFolder,
-    ) -> Result<Vec<StoredIncrement>, CourierStoreError> {
-        let pairs = self.database.prefixed(&keys::increments_of(&folder.carrier, &folder.file));
-        pairs.map(|pair| decode(&self.database, &pair?.1)).collect()
+    ) -> Result<Vec<(StoredIncrement, IncrementContent)>, CourierStoreError> {
+        increments_in(&self.database, folder)
+    }
+
+    pub(crate) fn increment(
+        &self,
+        folder: &ReceivedFolder,
+        id: u64,
+    ) -> Result<Option<StoredIncrement>, CourierStoreError> {
+        self.get(&folder.key_of_id(id))
+    }
+
+    /// Records that the inbox does not hold the content of these increments, once they are pruned.
+    pub(crate) fn mark_removed(
+        &self,
+        folder: &ReceivedFolder,
+        ids: impl IntoIterator<Item = u64>,
+    ) -> Result<(), CourierStoreError> {
+        self.revise(|change| {
+            for id in ids {
+                change.mark(keys::removed(&folder.key_of_id(id)));
+            }
+            Ok(())
+        })
     }
 
     pub(crate) fn update_increment(
@@ -173,15 +199,34 @@ impl CourierStore {
     ) -> Result<(), CourierStoreError> {
         let (carrier, id) = (&folder.carrier, &increment.receipt);
         let key = keys::received(carrier, id);
-        self.change(|change| {
+        self.revise(|change| {
             if let Some(dropped) = change.get::<Received>(&key)?.filter(|it| !it.is_stored) {
                 change.remove(keys::dropped(dropped.wanted_until_ms(), carrier, id));
                 change.remove_live(key, &dropped);
             }
+            change.remove(keys::removed(&folder.key(increment.span)));
             change.remove(folder.key(increment.span));
             Ok(())
         })
     }
+}
+
+pub(super) fn increments_in(
+    database: &Database,
+    folder: &ReceivedFolder,
+) -> Result<Vec<(StoredIncrement, IncrementContent)>, CourierStoreError> {
+    let mut increments = Vec::new();
+    for pair in database.prefixed(&keys::increments_of(&folder.carrier, &folder.file)) {
+        let (key, value) = pair?;
+        let increment: StoredIncrement = decode(database, &value)?;
+        let content = match increment.is_pruned {
+            false => IncrementContent::Stored,
+            true if database.get(&keys::removed(&key))?.is_some() => IncrementContent::Removed,
+            true => IncrementContent::InInbox,
+        };
+        increments.push((increment, content));
+    }
+    Ok(increments)
 }
 
 impl CourierChange<'_> {

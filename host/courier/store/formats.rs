@@ -10,7 +10,10 @@ use super::records::{
     AckDetails, AcknowledgedVersion, NamedRecord, ReceivedVersion, SidecarRecord,
 };
 use super::tally::CourierTally;
-use super::{BreakerRecord, Credit, CreditTotals, Received, storage};
+use super::{
+    BreakerRecord, Credit, CreditTotals, InboxConflicts, InboxDoubt, InboxMark, PrunedFolder,
+    Received, storage,
+};
 use crate::digest::Digest;
 use crate::key::NodeKey;
 use crate::proof::Blob;
@@ -193,7 +196,9 @@ fn versions_of_files_keep_their_bytes() {
 
     let (span, mut sent) = (IncrementSpan { first: 6, last: 8 }, SentFolder::default());
     sent.expect(span);
-    sent.report.add(span, true, Some(2));
+    sent.report.add(span);
+    sent.report.add_removed(span);
+    sent.report.add_incomplete(span, 2);
     let increment = Some(span);
     let stated = BundleVersion { increment, ..stated };
     let status = BundleStatus { is_unpublished: true, report: Some(sent.report.clone()) };
@@ -208,13 +213,33 @@ fn versions_of_files_keep_their_bytes() {
 }
 
 #[test]
+fn the_records_of_the_inbox_keep_their_bytes() {
+    let mut mark = InboxMark::new(5);
+    mark.counter = 6;
+    mark.set_path("/inbox".as_ref());
+    let folder = PrunedFolder::new("alice".parse().unwrap(), "field".into());
+    let lost =
+        PrunedFolder { doubt: Some(InboxDoubt::Lost(7)), lost_up_to: 8, lost_files: 9, ..folder };
+    let written = [
+        line("mark", &mark),
+        line("folder", &lost),
+        line("doubt", &InboxDoubt::Adopted(7)),
+        line("conflicts", &InboxConflicts { count: 2, first: "a".into() }),
+    ];
+    compare("inbox-v1", &written.concat());
+}
+
+#[test]
 fn the_longest_report_fits_a_status_and_a_record() {
     let (key, mut sent) = (NodeKey::from_secret([2; 32]), SentFolder::default());
     for first in (1 << 62..).step_by(3).take(500) {
         let span = IncrementSpan { first, last: first + 1 };
         sent.expect(span);
-        sent.report.add(span, true, Some(1));
+        sent.report.add(span);
+        sent.report.add_removed(span);
+        sent.report.add_incomplete(span, 1);
     }
+    sent.report.limit();
     assert_eq!(storage::decode(&storage::encode(&sent)), Ok(sent.clone()));
     let receipt =
         Receipt { sender: "x".repeat(128).parse().unwrap(), ..receipt(ReceiptState::Pending) };

@@ -25,6 +25,11 @@ impl CourierStore {
     /// signatures. Rebuilds the database if it is damaged or has lost data. No other process may
     /// have the store open.
     pub(crate) fn fsck(directory: &Path) -> Result<FsckReport, CourierStoreError> {
+        Self::open_checked(directory).map(|(_, report)| report)
+    }
+
+    /// Does what [`CourierStore::fsck`] does, and returns the store too.
+    pub(crate) fn open_checked(directory: &Path) -> Result<(Self, FsckReport), CourierStoreError> {
         let mut report = FsckReport::default();
         let opened =
             Self::open(directory).and_then(|store| store.check_records(|| false).map(|()| store));
@@ -41,7 +46,7 @@ impl CourierStore {
             Err(error) => return Err(error),
         };
         store.check_files(|| false, &mut report)?;
-        Ok(report)
+        Ok((store, report))
     }
 
     /// Moves the database aside and builds a new one from the sidecars and the archive. The new one

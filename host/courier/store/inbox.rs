@@ -193,6 +193,9 @@ impl CourierStore {
         } else {
             self.received.remove(digest)?;
         }
+        if dropped.increment.is_some() {
+            self.note_revision();
+        }
         Ok(Some(dropped))
     }
 }
@@ -224,6 +227,7 @@ impl CourierChange<'_> {
         self.remove(keys::delivered(&former.bundle.blake3, carrier, id));
         self.remove(keys::stored(former.stored_ms, carrier, id));
         self.remove(keys::unpublished(carrier, id));
+        self.remove(keys::conflicts(carrier, id));
         self.mark(keys::dropped(former.wanted_until_ms(), carrier, id));
         self.tally.received = self.tally.received.saturating_sub(1);
         self.tally.received_bytes = self.tally.received_bytes.saturating_sub(former.bundle.bytes);

@@ -4,6 +4,8 @@ use std::path::Path;
 
 use super::archive::Archive;
 use super::bundles::{BundleFiles, Health};
+use super::folders::PRUNED;
+use super::pruned::{inbox_losses, relies_on_inbox};
 use super::records::Received;
 use super::{CourierStore, CourierStoreError, FORMER, decode, keys, read_tally, received_in};
 use crate::proof::Blob;
@@ -11,8 +13,8 @@ use crate::storage::Database;
 use crate::wire::{Receipt, ReceiptState};
 
 impl CourierStore {
-    /// Returns the damage of the bundles and the archive of a node.
-    pub fn inspect(state: &Path) -> Result<Vec<String>, CourierStoreError> {
+    /// Returns the damage of the bundles and the archive of a node, and the losses of its inbox.
+    pub fn inspect(state: &Path, inbox: Option<&Path>) -> Result<Vec<String>, CourierStoreError> {
         let directory = &crate::directory_in(state);
         Database::inspect(&directory.join("queue"), FORMER, |database| {
             let end = read_tally(database, directory)?.archive_end;
@@ -32,8 +34,18 @@ impl CourierStore {
                     problems.extend(problem_of(&received, bundle)?);
                 }
             }
+            problems.extend(inbox_losses(database, directory, inbox)?);
             Ok(problems)
         })?
+    }
+
+    /// Returns whether a node has pruned content that only its inbox has.
+    pub fn relies_on_inbox(state: &Path) -> Result<bool, CourierStoreError> {
+        let directory = crate::directory_in(state);
+        if !directory.join(PRUNED).exists() {
+            return Ok(false);
+        }
+        Database::inspect(&directory.join("queue"), FORMER, relies_on_inbox)?
     }
 
     /// Does what `courier fsck` does, and returns its repairs and its losses.

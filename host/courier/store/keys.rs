@@ -25,6 +25,11 @@
 //! | `y` hash                 | `DeliveryNotice`: about a destination, or a file on it         |
 //! | `s` hash                 | `SentFolder`: the increments of a folder on a destination      |
 //! | `u` hash, increment      | `StoredIncrement`: of a folder from a carrier                  |
+//! | `U` hash, increment      | a pruned increment whose content the inbox does not hold       |
+//! | `v` carrier, file        | `PrunedFolder`: a folder that relies on the inbox              |
+//! | `V`                      | `InboxMark`                                                    |
+//! | `d` carrier, id          | `InboxConflicts`: of a stored bundle                           |
+//! | `D`                      | the number of all conflicts                                    |
 //! | `z`                      | present if `g`, `h` and `w` are complete                       |
 //! | `t`                      | `CourierTally`                                                 |
 //!
@@ -56,6 +61,11 @@ pub const RECEIVED_FILE: u8 = b'w';
 pub const NOTICE: u8 = b'y';
 pub const SENT_FOLDER: u8 = b's';
 pub const INCREMENT: u8 = b'u';
+pub const REMOVED: u8 = b'U';
+pub const PRUNED_FOLDER: u8 = b'v';
+pub const INBOX_MARK: &[u8] = b"V";
+pub const CONFLICTS: u8 = b'd';
+pub const CONFLICT_COUNT: &[u8] = b"D";
 pub const INDEXED: &[u8] = b"z";
 pub const TALLY: &[u8] = b"t";
 
@@ -217,6 +227,19 @@ pub fn increments_of(carrier: &PublicKey, folder: &CourierFileId) -> Vec<u8> {
     hashed(INCREMENT, &[carrier.as_bytes(), folder.as_bytes()])
 }
 
+/// Returns the key that marks the increment with the key `increment` as removed.
+pub fn removed(increment: &[u8]) -> Vec<u8> {
+    key(REMOVED, &[&increment[1..]])
+}
+
+pub fn pruned_folder(carrier: &PublicKey, folder: &CourierFileId) -> Vec<u8> {
+    key(PRUNED_FOLDER, &[carrier.as_bytes(), folder.as_bytes()])
+}
+
+pub fn conflicts(carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {
+    key(CONFLICTS, &[carrier.as_bytes(), id.as_bytes()])
+}
+
 /// Returns a short key for records that outlive their receipts. Only the last part may vary in
 /// length.
 fn hashed(prefix: u8, parts: &[&[u8]]) -> Vec<u8> {
@@ -226,6 +249,12 @@ fn hashed(prefix: u8, parts: &[&[u8]]) -> Vec<u8> {
 /// Returns the id at the end of a key.
 pub fn id_in(key: &[u8]) -> Option<ReceiptId> {
     key.last_chunk::<{ ReceiptId::BYTES }>().map(|id| ReceiptId::from(*id))
+}
+
+/// Returns the carrier and the file at the end of a key.
+pub fn carrier_and_file_in(key: &[u8]) -> Option<(PublicKey, CourierFileId)> {
+    let (rest, file) = key.split_last_chunk()?;
+    Some((PublicKey::from_stored_bytes(*rest.last_chunk()?), CourierFileId::from_bytes(*file)))
 }
 
 /// Returns the carrier and the id at the end of a key.

@@ -185,6 +185,9 @@ fn received(listing: &CourierListing, now_ms: u64) -> Markup {
             @if let Some(why) = &it.inbox_problem {
                 p .note { "Not in the inbox: " (printable(why)) }
             }
+            @if let Some(conflicts) = &it.conflicts {
+                p .note { "Conflict: " (conflicts) }
+            }
         };
         [
             name,

@@ -1,6 +1,8 @@
 //! A folder that is sent again and again: `send --incremental`.
 
 mod pruning;
+mod lost_inbox;
+mod groups;
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -157,11 +159,19 @@ fn the_receiver_loses_no_edit_and_no_photo() {
     assert_eq!(pair.bob.names_at(COPY), ["IMG", "edited", "excluded", "grown", "wiped"]);
     let kept = |name: &str| pair.bob.kept_texts(&format!("field/{name}")).concat();
     assert_eq!(["edited", "grown", "IMG"].map(kept), ["mine", "", &photo(1)]);
+    let conflicts = || pair.node.count("courier_inbox_conflicts_total");
+    assert_eq!(conflicts(), 1, "a reused name is no conflict");
+    let listed = &pair.bob.json("list --received")[1]["conflicts"];
+    let path = listed["first"].as_str().unwrap();
+    assert_eq!(pair.bob.text_at(&format!("in/{path}")), "mine");
+    assert!(pair.bob.run("list --received").stdout.contains("(conflict: your edit is now `.kept/"));
+    wait_until("the log", || pair.node.has_logged(path));
 
     pair.bob.here.file(there("wiped"), "mine too");
     pair.deliver("--delete --again --exclude excluded");
     pair.is_equal("field", COPY);
-    pair.bob.succeeds("prune --older-than 0s");
+    assert_eq!(conflicts(), 2);
+    pair.bob.succeeds("prune --older-than 0s --versions");
     assert_eq!(["edited", "wiped", "IMG"].map(kept), ["mine", "mine too", &photo(1)]);
 }
 

@@ -1,5 +1,7 @@
 //! Model test of increments: once a send has no receipt left, the inbox has each file of the
-//! folder. No edit of the receiver is lost.
+//! folder. No edit of the receiver is lost. After a lost inbox, the store may have the file instead.
+
+mod pruning;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -11,20 +13,44 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::ensure;
-use compute_folders::{FolderCatalog, FolderScan, IncrementPacker, ScanNote};
+use compute_folders::{
+    FolderCatalog, FolderMerge, FolderScan, IncrementPacker, MergeSite, ScanNote, restore,
+};
 use tempfile::TempDir;
 
 use super::clock;
 use crate::args::PruneArguments;
 use crate::base::node_files::NodeFiles;
+use crate::file_tree::PinnedDirectory;
+use crate::increments::{FolderRecords, HeldFolder};
 use crate::key::{NodeKey, Signer};
 use crate::removable_media::{export, import};
-use crate::store::CourierStore;
 use crate::store::tests::Random;
+use crate::store::{CourierStore, ReceivedFolder};
 use crate::*;
 
 const SIDES: [&str; 2] = ["laptop", "office"];
 const COPY: &str = "office/in/laptop/field";
+
+const ALL: PruneArguments = PruneArguments {
+    older_than: Duration::ZERO,
+    peer: None,
+    dry_run: false,
+    versions: false,
+    force: false,
+};
+
+struct EmptySite;
+
+impl MergeSite for EmptySite {
+    fn reserve(&mut self, _: u64) -> anyhow::Result<()> {
+        Ok(())
+    }
+
+    fn create_kept(&mut self) -> anyhow::Result<PinnedDirectory> {
+        anyhow::bail!("a new folder has no file to keep")
+    }
+}
 
 struct FolderModel {
     nodes: Vec<Arc<Courier>>,
@@ -34,6 +60,7 @@ struct FolderModel {
     deletes: bool,
     /// The contents that the receiver has written, and those in its backup.
     edits: [BTreeSet<Vec<u8>>; 2],
+    has_lost_inbox: bool,
 }
 
 fn files_in(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -63,6 +90,7 @@ impl FolderModel {
             sticks: vec![],
             deletes,
             edits: Default::default(),
+            has_lost_inbox: false,
         };
         model.restart(|_| ());
         for (at, other) in [(0, 1), (1, 0)] {
@@ -177,7 +205,7 @@ impl FolderModel {
     }
 
     async fn step(&mut self) {
-        let (step, at) = (self.random.below(48), self.random.below(2) as usize);
+        let (step, at) = (self.random.below(54), self.random.below(2) as usize);
         println!("step {step} at {at}");
         let backup = format!("{}.backup", SIDES[at]);
         match step {
@@ -214,17 +242,7 @@ impl FolderModel {
                 self.edits[0] = self.edits[at].clone();
             }
             40 => self.damage(at == 0),
-            41 => {
-                let all = PruneArguments {
-                    older_than: Duration::ZERO,
-                    peer: None,
-                    dry_run: false,
-                    versions: at == 0,
-                    force: false,
-                };
-                self.nodes[1].store.check(|| false).unwrap();
-                prune::prune(&self.nodes[1], all, drop).unwrap();
-            }
+            41 | 44..=46 => self.prune(PruneArguments { versions: at == 0, ..ALL }),
             42 => {
                 let Some((path, former)) = self.pick(files_in(&self.path(COPY))) else { return };
                 let edit = format!("edit {}", self.random.below(u64::MAX)).into_bytes();
@@ -240,8 +258,26 @@ impl FolderModel {
                     CourierStore::fsck(&store).unwrap();
                 });
             }
+            47 => {
+                self.has_lost_inbox = true;
+                remove(&self.path("office/in"));
+                self.edits[0].clear();
+            }
+            // The store and the inbox are restored from different times.
+            48 | 49 => {
+                let part = ["data", "in"][at];
+                fs::create_dir_all(self.path("office.backup").join(part)).unwrap();
+                self.copy(&format!("office.backup/{part}"), &format!("office/{part}"));
+                self.edits[0] = self.edits[at].clone();
+                self.has_lost_inbox |= part == "in";
+            }
             _ => self.check().await,
         }
+    }
+
+    fn prune(&self, arguments: PruneArguments) {
+        self.nodes[1].store.check(|| false).unwrap();
+        prune::prune(&self.nodes[1], arguments, drop).unwrap();
     }
 
     /// Removes a stored increment, or flips a bit of it.
@@ -257,31 +293,67 @@ impl FolderModel {
 
     /// One exchange finds a loss, and the next repairs it. That may reveal hidden damage.
     async fn check(&mut self) {
+        if self.has_lost_inbox {
+            self.nodes[1].store.check(|| false).unwrap();
+        }
         for round in 1.. {
             assert!(round <= 4, "the folder is not repaired");
-            self.send(u64::MAX);
-            let stick = self.new_stick().await;
-            for node in self.nodes.iter().rev() {
-                import(node, &stick, &mut |event| println!("{event:?}")).await.unwrap();
-            }
-            if self.nodes[0].tally().pending + self.nodes[0].tally().dead == 0 {
+            if self.exchange().await {
                 break;
             }
         }
         let copy = files_in(&self.path(COPY));
+        let saved = if self.has_lost_inbox { self.saved() } else { BTreeMap::new() };
         for (path, content) in files_in(&self.path("field")) {
             let is_right = |found: &Vec<u8>| *found == content || self.edits[0].contains(found);
-            assert!(copy.get(&path).is_some_and(is_right), "{path:?}");
+            assert!(
+                [&copy, &saved].iter().any(|it| it.get(&path).is_some_and(is_right)),
+                "{path:?}"
+            );
         }
         let all = files_in(&self.path("office/in")).into_values().collect();
         assert!(self.edits[0].is_subset(&all), "an edit is lost");
     }
+
+    /// Sends the folder by stick, and returns whether no receipt is left.
+    async fn exchange(&mut self) -> bool {
+        self.send(u64::MAX);
+        let stick = self.new_stick().await;
+        for node in self.nodes.iter().rev() {
+            import(node, &stick, &mut |event| println!("{event:?}")).await.unwrap();
+        }
+        self.nodes[0].tally().pending + self.nodes[0].tally().dead == 0
+    }
+
+    /// Returns the files that `courier save` writes for the newest increment.
+    fn saved(&self) -> BTreeMap<PathBuf, Vec<u8>> {
+        let file = wire::CourierFileId::of_name(&"field/".parse().unwrap());
+        let folder = ReceivedFolder { carrier: self.nodes[0].public_key(), file };
+        let inbox = self.nodes[1].open_inbox().unwrap().unwrap();
+        let to = tempfile::tempdir_in(self.root.path()).unwrap();
+        let [above, staging] = ["", "staging"].map(|it| to.path().join(it));
+        let [above, staging] = [above, staging].map(|it| PinnedDirectory::create_all(&it).unwrap());
+        let save = |held: &mut HeldFolder<'_>| {
+            inbox.attach(held)?;
+            let FolderRecords { increments, history, .. } = &mut *held.records;
+            let newest = history.manifest(*increments.keys().next_back().unwrap()).unwrap();
+            let site = &mut EmptySite;
+            let mut merge = FolderMerge::new(history, &above, "field", &staging, site);
+            restore(&mut merge, &newest, |_, _| Ok(())).unwrap();
+            Ok(())
+        };
+        self.nodes[1].with_folder(folder, None, save).unwrap();
+        files_in(&to.path().join("field"))
+    }
+}
+
+fn seeds() -> std::ops::RangeInclusive<u64> {
+    1..=if std::env::var("FULL_TESTS").is_ok_and(|it| it == "1") { 100 } else { 4 }
 }
 
 #[tokio::test]
 async fn the_inbox_ends_with_each_file_of_the_folder() {
-    let seeds = if std::env::var("FULL_TESTS").is_ok_and(|it| it == "1") { 100 } else { 4 };
-    for seed in 1..=seeds {
+    for seed in seeds() {
         println!("seed {seed}");
         let mut model = FolderModel::new(seed);
         for _ in 0..120 {

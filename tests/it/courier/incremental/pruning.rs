@@ -98,3 +98,32 @@ fn a_full_inbox_is_reported_on_both_sides() {
     pair.alice.here.file("zeros/c", vec![0; 400_001]);
     assert!(flush("zeros --incremental").contains("the files of the increment have"));
 }
+
+#[test]
+fn pruned_content_counts_wherever_the_inbox_has_it() {
+    let pair = FolderPair::new("");
+    for number in 0..3 {
+        pair.write(&format!("new/{number}"), noise(number, 100_000));
+    }
+    pair.deliver("--delete");
+    let there = |path: &str| pair.bob.here.path(COPY).join(path);
+    fs::rename(there("new/0"), there("../mine")).unwrap();
+    for (from, to) in [("field/new", "field/sorted"), ("field/sorted", "field/done")] {
+        pair.bob.succeeds("prune --older-than 0s --versions");
+        assert!(pair.bob.ids("--received").is_empty());
+        pair.deliver("--delete");
+        pair.rename(from, to);
+        assert!(pair.deliver("--delete").1 < 1_000);
+        pair.is_equal("field", COPY);
+        assert!(pair.bob.names_at("in/.kept/alice").is_empty());
+    }
+
+    // The sender relies on nothing that --force has removed.
+    pair.bob.succeeds("prune --older-than 0s --force");
+    pair.deliver("--delete");
+    fs::remove_dir_all(pair.bob.here.path("in")).unwrap();
+    pair.bob.run("fsck").output();
+    pair.rename("field/done", "field/new");
+    assert!(pair.deliver("--delete").1 > 300_000);
+    pair.is_equal("field", COPY);
+}

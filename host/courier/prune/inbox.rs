@@ -1,0 +1,123 @@
+//! The part of `prune` in the inbox: it finds the copies of files, and removes old files of `.kept`
+//! and `.versions`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use compute_folders::{KEPT, VERSIONS, digest_at};
+
+use super::Pruning;
+use crate::Peer;
+use crate::args::PruneArguments;
+use crate::events::CourierEvent;
+use crate::file_tree::walk;
+use crate::inbox::kept_prefix;
+use crate::storage::{entries, if_exists};
+use crate::store::ReceivedFolder;
+use crate::wire::{BundleName, CourierFileId};
+
+impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
+    pub(super) fn prune_inbox(&mut self, inbox: &Path, peer: &str) -> anyhow::Result<()> {
+        self.add_copies(&inbox.join(peer))?;
+        let all = inbox.join(KEPT).join(peer);
+        let kept: io::Result<BTreeSet<PathBuf>> = entries(&all)?.map(|it| Ok(it?.path())).collect();
+        let old = all.join(kept_prefix(0))..all.join(kept_prefix(self.before_ms + 1));
+        for directory in kept?.into_iter().rev() {
+            match old.contains(&directory) {
+                true => self.prune_kept(directory)?,
+                false => self.add_copies(&directory)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn add_copies(&mut self, directory: &Path) -> io::Result<()> {
+        if self.arguments.force {
+            return Ok(());
+        }
+        walk(directory, &mut |path, metadata| {
+            if !metadata.is_dir() {
+                self.copies.extend(digest_at(path));
+            }
+            Ok(())
+        })
+    }
+
+    fn prune_kept(&mut self, directory: PathBuf) -> io::Result<()> {
+        let PruneArguments { force, dry_run, .. } = self.arguments;
+        let (mut files, mut bytes, mut has_only_copies) = (0, 0, false);
+        walk(&directory, &mut |path, metadata| {
+            if metadata.is_dir() {
+                return Ok(());
+            }
+            if !force && digest_at(path).is_none_or(|digest| self.copies.insert(digest)) {
+                has_only_copies = true;
+                self.totals.only_copy_bytes += metadata.len();
+                return Ok(());
+            }
+            files += 1;
+            bytes += metadata.len();
+            if dry_run { Ok(()) } else { fs::remove_file(path) }
+        })?;
+        if !has_only_copies && !dry_run {
+            if_exists(fs::remove_dir_all(&directory))?;
+        }
+        self.note_files(&directory, files, bytes);
+        Ok(())
+    }
+
+    /// Removes the parts of former versions by the rule that would remove their increment.
+    pub(super) fn prune_versions(&mut self, inbox: &Path, peer: &Peer) -> anyhow::Result<()> {
+        for of_folder in entries(&inbox.join(VERSIONS).join(peer.name.as_str()))? {
+            let of_folder = of_folder?;
+            let name = format!("{}/", of_folder.file_name().to_string_lossy());
+            let Ok(name) = name.parse::<BundleName>() else { continue };
+            let file = CourierFileId::of_name(&name);
+            let folder = ReceivedFolder { carrier: peer.public_key, file };
+            for parts in entries(&of_folder.path())? {
+                let parts = parts?;
+                let Some(id) = parts.file_name().to_str().and_then(|id| id.parse().ok()) else {
+                    continue;
+                };
+                let is_needed = match self.courier.store.increment(&folder, id)? {
+                    Some(increment) if !self.is_old(&folder, &increment)? => continue,
+                    Some(_) => self.is_needed(folder, id)?,
+                    None => !self.arguments.versions && !self.arguments.force,
+                };
+                let (files, bytes) = size_of_files(&parts.path())?;
+                if is_needed {
+                    self.totals.only_copy_bytes += bytes;
+                    continue;
+                }
+                if !self.arguments.dry_run {
+                    if_exists(fs::remove_dir_all(parts.path()))?;
+                }
+                self.note_files(&parts.path(), files, bytes);
+            }
+        }
+        Ok(())
+    }
+
+    fn note_files(&mut self, directory: &Path, files: u64, bytes: u64) {
+        if files > 0 {
+            self.totals.files += files;
+            self.totals.bytes += bytes;
+            let path = directory.to_string_lossy().into_owned();
+            (self.reply)(CourierEvent::PrunedFiles { path, files, bytes });
+        }
+    }
+}
+
+/// Returns the number and the bytes of the files below a directory.
+fn size_of_files(directory: &Path) -> io::Result<(u64, u64)> {
+    let mut size = (0, 0);
+    walk(directory, &mut |_, metadata| {
+        if !metadata.is_dir() {
+            size = (size.0 + 1, size.1 + metadata.len());
+        }
+        Ok(())
+    })?;
+    Ok(size)
+}

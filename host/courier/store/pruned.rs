@@ -1,0 +1,250 @@
+//! Records about pruned increments, whose content only the inbox has.
+//!
+//! The store and the inbox have the same *mark*: an id, and a counter that grows whenever the store
+//! begins to rely on other files there. So files that the owner has removed leave the mark as it
+//! is, and an empty, replaced or older inbox has no mark or a lower counter.
+
+use std::collections::HashSet;
+use std::ffi::OsStr;
+use std::io;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use compute_folders::{FolderHistory, InboxCopies, IncrementContent, MissingFiles};
+use serde::{Deserialize, Serialize};
+
+use super::check::FsckReport;
+use super::folders::{ReceivedFolder, StoredIncrement, increments_in};
+use super::records::Received;
+use super::{CourierStore, CourierStoreError, decode, keys, read};
+use crate::base::private_file;
+use crate::file_tree::PinnedDirectory;
+use crate::key::KeyName;
+use crate::storage::{Database, if_exists};
+
+/// Limit on the recorded path of the inbox, which must fit a record.
+const PATH_BYTES_MAX: usize = 3 << 10;
+
+/// More than a counter has.
+const MARK_BYTES_MAX: u64 = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InboxMark {
+    /// Several nodes may share an inbox.
+    pub id: u64,
+    /// The inbox has no mark while this is 0.
+    pub counter: u64,
+    /// The absolute path of the inbox, for a check that does not know of `serve --inbox`.
+    path: Vec<u8>,
+}
+
+/// A folder that has pruned increments.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PrunedFolder {
+    /// The name of the carrier. It outlasts the peer.
+    pub peer: KeyName,
+    pub name: String,
+    /// Set until the inbox is compared with the folder's increments.
+    pub doubt: Option<InboxDoubt>,
+    /// The newest increment when the inbox was last found lost. The next one repairs that.
+    pub lost_up_to: u64,
+    pub lost_files: u64,
+}
+
+/// A mark that was not as expected, with the counter that has replaced it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum InboxDoubt {
+    /// The inbox is newer than the store's records. What it lacks was removed on purpose.
+    Adopted(u64),
+    Lost(u64),
+}
+
+impl InboxMark {
+    pub const fn new(id: u64) -> Self {
+        Self { id, counter: 0, path: Vec::new() }
+    }
+
+    pub fn path(&self) -> &Path {
+        Path::new(OsStr::from_bytes(&self.path))
+    }
+
+    pub fn set_path(&mut self, path: &Path) {
+        self.path = path.as_os_str().as_bytes().to_vec();
+        self.path.truncate(PATH_BYTES_MAX);
+    }
+
+    /// Returns the counter that an inbox has, or 0.
+    pub fn read(&self, inbox: &PinnedDirectory) -> io::Result<u64> {
+        let bytes = if_exists(private_file::read_shared(&self.file_in(inbox), MARK_BYTES_MAX))?;
+        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
+        Ok(text.trim().parse().unwrap_or(0))
+    }
+
+    pub fn write(&self, inbox: &PinnedDirectory) -> io::Result<()> {
+        private_file::replace(&self.file_in(inbox), format!("{}\n", self.counter).as_bytes())
+    }
+
+    fn file_in(&self, inbox: &PinnedDirectory) -> PathBuf {
+        inbox.join(format!(".mark-{:016x}", self.id))
+    }
+}
+
+impl PrunedFolder {
+    pub const fn new(peer: KeyName, name: String) -> Self {
+        Self { peer, name, doubt: None, lost_up_to: 0, lost_files: 0 }
+    }
+
+    /// Describes the loss of `files` that only the inbox at `inbox` had.
+    pub fn loss(&self, inbox: &Path, files: u64) -> String {
+        let Self { peer, name, .. } = self;
+        format!(
+            "the inbox `{}` is empty, replaced or older, and has lost {} of `{peer}/{name}` after \
+            a prune; `node courier send --incremental` on `{peer}` brings back what that still has",
+            inbox.display(),
+            compute_interface::figures::counted(files, "file")
+        )
+    }
+}
+
+impl CourierStore {
+    pub(crate) fn inbox_mark(&self) -> Result<Option<InboxMark>, CourierStoreError> {
+        self.get(keys::INBOX_MARK)
+    }
+
+    pub(crate) fn set_inbox_mark(&self, mark: &InboxMark) -> Result<(), CourierStoreError> {
+        self.change(|change| {
+            change.put(keys::INBOX_MARK.to_vec(), mark);
+            Ok(())
+        })
+    }
+
+    pub(crate) fn pruned_folder(
+        &self,
+        folder: &ReceivedFolder,
+    ) -> Result<Option<PrunedFolder>, CourierStoreError> {
+        self.get(&keys::pruned_folder(&folder.carrier, &folder.file))
+    }
+
+    pub(crate) fn pruned_folders(
+        &self,
+    ) -> Result<Vec<(ReceivedFolder, PrunedFolder)>, CourierStoreError> {
+        pruned_folders_in(&self.database)
+    }
+
+    /// Changes the record of a folder, or sets a new one.
+    pub(crate) fn update_pruned_folder(
+        &self,
+        folder: &ReceivedFolder,
+        update: impl FnOnce(&mut Option<PrunedFolder>),
+    ) -> Result<(), CourierStoreError> {
+        let key = keys::pruned_folder(&folder.carrier, &folder.file);
+        self.revise(|change| {
+            let former: Option<PrunedFolder> = change.get(&key)?;
+            let mut record = former.clone();
+            update(&mut record);
+            if let Some(record) = record.filter(|record| Some(record) != former.as_ref()) {
+                change.put(key, &record);
+            }
+            Ok(())
+        })
+    }
+
+    /// Returns the folders of the received bundles, among them those that 0.6.0 has pruned.
+    pub(crate) fn received_folders(&self) -> Result<HashSet<ReceivedFolder>, CourierStoreError> {
+        let mut folders = HashSet::new();
+        for pair in self.database.prefixed(&[keys::RECEIVED]) {
+            let (key, value) = pair?;
+            let received: Received = decode(&self.database, &value)?;
+            let carrier = keys::carrier_and_id_in(&key).map(|(carrier, _)| carrier);
+            folders.extend(carrier.and_then(|carrier| ReceivedFolder::of(&carrier, &received)));
+        }
+        Ok(folders)
+    }
+
+    /// Adds the losses of the inbox to a report. `inbox` is its path, if that is known.
+    pub(crate) fn check_inbox(
+        &self,
+        inbox: Option<&Path>,
+        report: &mut FsckReport,
+    ) -> Result<(), CourierStoreError> {
+        for loss in inbox_losses(&self.database, &self.directory, inbox)? {
+            report.problem(loss);
+        }
+        Ok(())
+    }
+}
+
+fn pruned_folders_in(
+    database: &Database,
+) -> Result<Vec<(ReceivedFolder, PrunedFolder)>, CourierStoreError> {
+    let mut folders = Vec::new();
+    for pair in database.prefixed(&[keys::PRUNED_FOLDER]) {
+        let (key, value) = pair?;
+        let Some((carrier, file)) = keys::carrier_and_file_in(&key) else { continue };
+        folders.push((ReceivedFolder { carrier, file }, decode(database, &value)?));
+    }
+    Ok(folders)
+}
+
+/// Returns whether the inbox has the only copy of any content.
+pub(super) fn relies_on_inbox(database: &Database) -> Result<bool, CourierStoreError> {
+    for pair in database.prefixed(&[keys::INCREMENT]) {
+        let (key, value) = pair?;
+        let increment: StoredIncrement = decode(database, &value)?;
+        if increment.is_pruned && database.get(&keys::removed(&key))?.is_none() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Returns the losses that no increment has repaired, and those that the next start will find.
+pub(super) fn inbox_losses(
+    database: &Database,
+    directory: &Path,
+    inbox: Option<&Path>,
+) -> Result<Vec<String>, CourierStoreError> {
+    let Some(mark) = read::<InboxMark>(database, keys::INBOX_MARK)? else { return Ok(Vec::new()) };
+    // `serve --inbox` overrides the config, and the config may have changed since the last start.
+    let paths = [Some(mark.path()), inbox];
+    let open = |path: &Path| std::fs::File::open(path).map(PinnedDirectory);
+    let is_marked = |path: &Path| match if_exists(open(path).and_then(|it| mark.read(&it))) {
+        Ok(counter) => counter.unwrap_or(0) >= mark.counter,
+        // An inbox that this user cannot read is not lost.
+        Err(_) => true,
+    };
+    let has_mark = paths.into_iter().flatten().any(is_marked);
+    let mut losses = Vec::new();
+    for (folder, record) in pruned_folders_in(database)? {
+        let increments = increments_in(database, &folder)?;
+        let is_repaired = increments.last().is_some_and(|(it, _)| it.span.last > record.lost_up_to);
+        let mut lost = if is_repaired { 0 } else { record.lost_files };
+        if !has_mark || matches!(record.doubt, Some(InboxDoubt::Lost(_))) {
+            let mut history = history_of(directory, &increments);
+            let missing_at = |path: &Path| {
+                let copies = |it| InboxCopies::new(it, record.peer.as_str(), &record.name);
+                history.use_inbox(open(path).ok().map(copies));
+                let MissingFiles { paths, .. } = history.missing_files();
+                paths.len() as u64
+            };
+            lost += paths.into_iter().flatten().map(missing_at).min().unwrap_or(0);
+        }
+        if lost > 0 {
+            let remedy = "`node courier prune --force` gives them up";
+            losses.push(format!("{}, and {remedy}", record.loss(mark.path(), lost)));
+        }
+    }
+    Ok(losses)
+}
+
+fn history_of(
+    directory: &Path,
+    increments: &[(StoredIncrement, IncrementContent)],
+) -> FolderHistory {
+    let mut history = FolderHistory::default();
+    for (increment, content) in increments {
+        let path = StoredIncrement::path_in(directory, &increment.bundle, increment.is_pruned);
+        history.add(increment.span.last, path, *content);
+    }
+    history
+}

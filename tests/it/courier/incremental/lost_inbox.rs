@@ -1,0 +1,86 @@
+//! An inbox that is lost after a `prune`, and files that its owner has removed on purpose.
+
+use std::fs;
+use std::process::Command;
+
+use super::{COPY, FolderPair};
+use crate::support::{Ran, noise, wait_until};
+
+impl FolderPair {
+    /// The inbox has the only copy of `a` and `b`, and `in.old` has only `a`.
+    fn pruned() -> Self {
+        let pair = Self::new("");
+        for (seed, name) in [(1, "a"), (2, "b")] {
+            pair.shell("rm -rf in.old; cp -a in in.old");
+            pair.write(name, noise(seed, 50_000));
+            pair.deliver("");
+            pair.bob.succeeds("prune --older-than 0s");
+        }
+        pair.write("stored", "not pruned");
+        pair.deliver("");
+        pair
+    }
+
+    fn shell(&self, line: &str) {
+        let mut shell = Command::new("sh");
+        shell.args(["-c", line]).current_dir(self.bob.here.path(""));
+        Ran::of(shell).output();
+    }
+
+    /// Returns the exit codes of `node fsck` and `node courier fsck`.
+    fn checks(&self) -> [i32; 2] {
+        [self.bob.here.run("fsck").code, self.bob.run("fsck").code]
+    }
+}
+
+#[test]
+fn a_lost_inbox_is_reported_and_the_next_send_repairs_it() {
+    for (loss, files) in [("rm -r in", 2), ("rm -r in; mkdir in", 2), ("rm -r in; mv in.old in", 1)]
+    {
+        let pair = FolderPair::pruned();
+        pair.shell(loss);
+        assert_eq!(pair.checks(), [1, 1], "{loss}");
+        pair.alice.succeeds("send field --incremental");
+        assert!(pair.alice.run("flush --retry-for 0s").stderr.contains("send it again"), "{loss}");
+        wait_until("the log", || pair.node.has_logged(&format!("has lost {files} file")));
+        assert_eq!(pair.checks(), [1, 1], "{loss}");
+        assert_eq!(pair.deliver("").1 / 50_000, files, "{loss}");
+        pair.is_equal("field", COPY);
+        assert_eq!(pair.checks(), [0, 0], "{loss}");
+    }
+}
+
+#[test]
+fn removed_files_and_a_copied_inbox_are_no_loss() {
+    for change in ["rm -r in/alice", "mv in other; mkdir in; cp -r other/alice in"] {
+        let pair = FolderPair::pruned();
+        pair.shell(change);
+        let has_photo = || pair.bob.here.path(COPY).join("a").exists();
+        let had_photo = has_photo();
+        assert_eq!(pair.checks(), [0, 0], "{change}");
+        for _ in 0..2 {
+            assert!(pair.deliver("").1 < 200, "{change}");
+        }
+        assert_eq!(has_photo(), had_photo);
+    }
+}
+
+#[test]
+fn a_stopped_node_checks_the_inbox_that_its_config_names() {
+    let FolderPair { bob, node, .. } = FolderPair::pruned();
+    let backup = bob.here.run("backup copy");
+    assert!(backup.code == 0 && backup.stderr.contains("only in the inbox"), "{backup:?}");
+    node.stop();
+    fs::rename(bob.here.path("in"), bob.here.path("moved")).unwrap();
+    let checks = || [bob.here.run("fsck").code, bob.run("fsck").code];
+    assert_eq!(checks(), [1, 1]);
+    bob.configure("inbox = '../moved'");
+    assert_eq!(checks(), [0, 0]);
+
+    fs::remove_dir_all(bob.here.path("moved")).unwrap();
+    assert!(bob.run("prune --older-than 0s").stderr.contains("has lost 2 files"));
+    assert_eq!(checks(), [1, 1]);
+    bob.succeeds("prune --older-than 0s --force");
+    assert_eq!(checks(), [0, 0]);
+    assert_eq!(bob.here.run("backup later").stderr, "");
+}
