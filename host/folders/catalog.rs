@@ -7,15 +7,19 @@
 //! | `p` digests of directory, name | `PathRecord`                       |
 //! | `c` digest                     | `ContentRecord`                    |
 //! | `f` id of its first chunk      | the digest of a file of several    |
+//!
+//! The directory `NAME.chunks` has the chunk lists of the large files that the folder has now.
 
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
+use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::chunk_list::ChunkLists;
 use crate::chunks::{ChunkId, short_digest};
 use crate::digest::Digest;
 use crate::manifest::{ContentExtent, EntryChange, FolderItem, FolderSum, encoded};
@@ -24,15 +28,17 @@ use crate::storage::{Database, DatabaseFiles, FormerLayout, StorageError, WriteB
 use compute_base::{file_lock, private_file};
 
 const HEAD: &[u8] = b"h";
+const PATHS: &[u8] = b"p";
 
 pub struct FolderCatalog {
     database: Database,
     pub(crate) head: CatalogHead,
+    pub(crate) lists: ChunkLists,
     /// The changes that belong to the unfinished increment.
     changes: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
     /// Content that has lost a path. A later path of the same scan may have it again.
     released: Vec<Digest>,
-    _lock: std::fs::File,
+    _lock: fs::File,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -53,10 +59,15 @@ pub struct PathRecord {
     pub removal: Option<(EntryChange, u64)>,
 }
 
-#[derive(Default, Serialize, Deserialize)]
+pub struct SentContent {
+    pub digest: Digest,
+    pub record: ContentRecord,
+}
+
+#[derive(Serialize, Deserialize)]
 pub struct ContentRecord {
     pub extents: Vec<ContentExtent>,
-    /// Each with its length.
+    /// The coarse chunks, each with its length.
     pub chunks: Vec<(ChunkId, u32)>,
     pub samples: Vec<Vec<u8>>,
     /// The number of paths with this content.
@@ -83,7 +94,15 @@ impl FolderCatalog {
             Err(error) => return Err(error.into()),
         };
         let head = decoded(database.get(HEAD)?.as_deref())?.unwrap_or_default();
-        Ok(Self { database, head, changes: BTreeMap::new(), released: Vec::new(), _lock: lock })
+        let lists = ChunkLists(path.with_extension("chunks"));
+        Ok(Self {
+            database,
+            head,
+            lists,
+            changes: BTreeMap::new(),
+            released: Vec::new(),
+            _lock: lock,
+        })
     }
 
     /// Returns the records in a directory as the last scan has left them. That of the folder itself
@@ -137,8 +156,13 @@ impl FolderCatalog {
     }
 
     /// Finds a file by its first chunk, such as a log that has grown and was then renamed.
-    pub(crate) fn beginning_with(&self, chunk: &ChunkId) -> anyhow::Result<Option<ContentRecord>> {
-        self.get(&beginning_key(chunk))?.map_or(Ok(None), |digest| self.content(digest))
+    pub(crate) fn beginning_with(&self, chunk: &ChunkId) -> anyhow::Result<Option<SentContent>> {
+        self.sent(self.get(&beginning_key(chunk))?)
+    }
+
+    pub(crate) fn sent(&self, digest: Option<Digest>) -> anyhow::Result<Option<SentContent>> {
+        let Some(digest) = digest else { return Ok(None) };
+        Ok(self.content(digest)?.map(|record| SentContent { digest, record }))
     }
 
     pub(crate) fn put_content(&mut self, digest: Digest, content: &ContentRecord) {
@@ -175,6 +199,25 @@ impl FolderCatalog {
         self.database.flush(self.database.apply(batch)?)
     }
 
+    /// Removes each chunk list that no present file has. All changes must be committed.
+    pub(crate) fn remove_unused_lists(&self) -> anyhow::Result<()> {
+        let mut unused = self.lists.paths()?;
+        for pair in self.database.prefixed(PATHS) {
+            if unused.is_empty() {
+                break;
+            }
+            let (_, value) = pair?;
+            let (_, record): (&[u8], PathRecord) = postcard::from_bytes(&value)?;
+            if let Some(digest) = record.item.file_digest().filter(|_| record.removal.is_none()) {
+                unused.remove(&self.lists.path_of(digest));
+            }
+        }
+        for path in unused {
+            fs::remove_file(&path).map_err(StorageError::at(&path))?;
+        }
+        Ok(())
+    }
+
     fn get<T: DeserializeOwned>(&self, key: &[u8]) -> anyhow::Result<Option<T>> {
         match self.changes.get(key) {
             Some(value) => decoded(value.as_deref()),
@@ -189,7 +232,7 @@ fn decoded<T: DeserializeOwned>(value: Option<&[u8]>) -> anyhow::Result<Option<T
 
 fn directory_key(directory: Option<&Path>) -> Vec<u8> {
     let digest = directory.map(|it| short_digest(it.as_os_str().as_bytes()));
-    [&b"p"[..], &digest.unwrap_or_default()].concat()
+    [PATHS, &digest.unwrap_or_default()].concat()
 }
 
 fn content_key(digest: Digest) -> Vec<u8> {

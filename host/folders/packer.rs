@@ -8,6 +8,7 @@ use anyhow::{Context as _, ensure};
 
 use crate::base::private_file;
 use crate::base::time::system_clock;
+use crate::base_file::INDEXED_CHUNKS_MAX;
 use crate::blocks::BlockWriter;
 use crate::catalog::FolderCatalog;
 use crate::manifest::{
@@ -32,6 +33,7 @@ type SubmitIncrement<'a> = &'a mut dyn FnMut(File, IncrementSpan) -> anyhow::Res
 pub struct IncrementPacker<'a> {
     pub(crate) catalog: FolderCatalog,
     pub(crate) destination: SentFolder,
+    pub(crate) indexed_chunks_max: usize,
     name: &'a str,
     temporary: &'a Path,
     /// Limit on the bytes of content and entries, before compression.
@@ -74,7 +76,16 @@ impl<'a> IncrementPacker<'a> {
         let bytes = bytes_max.min(BYTES_MAX) as usize;
         let capacity = bytes - bytes / 1024 - FRAME_BYTES;
         let open = OpenIncrement::after(catalog.head.last, &mut destination, temporary)?;
-        Ok(Self { catalog, destination, name, temporary, capacity, open, submit })
+        Ok(Self {
+            catalog,
+            destination,
+            indexed_chunks_max: INDEXED_CHUNKS_MAX,
+            name,
+            temporary,
+            capacity,
+            open,
+            submit,
+        })
     }
 
     /// Returns the end of the content, as an empty extent.
@@ -133,7 +144,8 @@ impl<'a> IncrementPacker<'a> {
         if let Some(last) = self.catalog.head.last.filter(|_| self.room() == self.capacity) {
             self.open.span.last = last;
         }
-        self.close(true)
+        self.close(true)?;
+        self.catalog.remove_unused_lists()
     }
 
     const fn room(&self) -> usize {

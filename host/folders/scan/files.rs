@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use super::{FolderScan, ScanNote, ScannedPath};
 use crate::attributes::FileAttributes;
 use crate::base::private_file;
-use crate::catalog::{ContentRecord, PathRecord};
+use crate::catalog::{ContentRecord, PathRecord, SentContent};
 use crate::digest::Digest;
 use crate::manifest::{FolderItem, bytes_of};
 use crate::packer::{UnsentEntry, unsent};
@@ -129,14 +129,13 @@ impl FolderScan<'_> {
         if let Some(digest) = self.unchanged(at, opened) {
             return Ok(Some(delivered(digest)));
         }
-        let former_digest = at.record.and_then(|record| record.item.file_digest());
-        let former = former_digest.map_or(Ok(None), |it| self.packer.catalog.content(it))?;
+        let former = self.packer.catalog.sent(at.record.and_then(|it| it.item.file_digest()))?;
         // A name that returns is another file, however similar.
         let has_returned = at.record.is_some_and(|record| record.removal.is_some());
-        let known = former_digest.zip(former.as_ref()).map(|(digest, content)| FormerFile {
-            digest,
-            bytes: bytes_of(&content.extents),
-            samples: if has_returned { &[] } else { &content.samples },
+        let known = former.as_ref().map(|SentContent { digest, record }| FormerFile {
+            digest: *digest,
+            bytes: bytes_of(&record.extents),
+            samples: if has_returned { &[] } else { &record.samples },
         });
         let is_interrupted = self.is_interrupted;
         let reader = PrefixReader { file: &file, stamp: opened, offset: 0, is_interrupted };
