@@ -51,7 +51,11 @@ impl ChunkLists {
         let file =
             private_file::temporary_in(&self.0, ".tmp").map_err(StorageError::at(&self.0))?;
         let checksum = checksum_of(content, scale);
-        Ok(ListWriter { file: BufWriter::new(file.into_file()), path: self.path_of(content), checksum })
+        Ok(ListWriter {
+            file: BufWriter::new(file.into_file()),
+            path: self.path_of(content),
+            checksum,
+        })
     }
 
     /// Returns whether the content has an intact list.

@@ -16,6 +16,7 @@ use crate::manifest::{
 };
 use crate::report::SentFolder;
 use crate::span::IncrementSpan;
+use crate::stamp::StampTaker;
 
 /// Limits on the length of an increment. Its files appear when all of it has arrived.
 const BYTES_MIN: u64 = 32 << 10;
@@ -33,6 +34,7 @@ type SubmitIncrement<'a> = &'a mut dyn FnMut(File, IncrementSpan) -> anyhow::Res
 pub struct IncrementPacker<'a> {
     pub(crate) catalog: FolderCatalog,
     pub(crate) destination: SentFolder,
+    pub(crate) stamps: StampTaker,
     pub(crate) indexed_chunks_max: usize,
     name: &'a str,
     temporary: &'a Path,
@@ -79,6 +81,7 @@ impl<'a> IncrementPacker<'a> {
         Ok(Self {
             catalog,
             destination,
+            stamps: StampTaker::default(),
             indexed_chunks_max: INDEXED_CHUNKS_MAX,
             name,
             temporary,

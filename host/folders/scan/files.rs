@@ -78,7 +78,7 @@ impl FolderScan<'_> {
 
     /// Returns the digest of a delivered file that need not be read.
     fn unchanged(&self, at: ScannedPath<'_>, stamp: WriteStamp) -> Option<Digest> {
-        self.delivered(at).filter(|record| record.stamp == Some(stamp))?.item.file_digest()
+        self.delivered(at).filter(|record| record.stamp == Some(stamp.stored()))?.item.file_digest()
     }
 
     fn read_with_retries(
@@ -117,7 +117,12 @@ impl FolderScan<'_> {
         let Some(file) = if_exists(self.open(at.path)).map_err(unsent)? else { return Ok(None) };
         let metadata = self.nodes.check(&file).and_then(|()| file.metadata()).map_err(unsent)?;
         let (opened, attributes) = (WriteStamp::of(&metadata), FileAttributes::of(&metadata));
-        let stamp = Some(opened).filter(|it| at.within.keeps_stamps && it.is_settled());
+        let unchanged = self.unchanged(at, opened);
+        let stamp = match unchanged {
+            Some(_) => Some(opened.stored()),
+            None if at.within.keeps_stamps => self.packer.stamps.take(&file, &metadata),
+            None => None,
+        };
         let delivered = |digest| FileReading {
             digest,
             attributes,
@@ -126,7 +131,7 @@ impl FolderScan<'_> {
             continues: true,
             has_grown: false,
         };
-        if let Some(digest) = self.unchanged(at, opened) {
+        if let Some(digest) = unchanged {
             return Ok(Some(delivered(digest)));
         }
         let former = self.packer.catalog.sent(at.record.and_then(|it| it.item.file_digest()))?;
