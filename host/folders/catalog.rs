@@ -7,6 +7,7 @@
 //! | `p` digests of directory, name | `PathRecord`                       |
 //! | `c` digest                     | `ContentRecord`                    |
 //! | `f` id of its first chunk      | the digest of a file of several    |
+//! | `d` digest of a directory      | the file system of a mount point   |
 //!
 //! The directory `NAME.chunks` has the chunk lists of the large files that the folder has now.
 
@@ -57,6 +58,12 @@ pub struct PathRecord {
     pub stamp: Option<WriteStamp>,
     /// The entry that has removed the item, and its increment.
     pub removal: Option<(EntryChange, u64)>,
+}
+
+impl PathRecord {
+    pub const fn is_deleted(&self) -> bool {
+        matches!(self.removal, Some((EntryChange::Delete, _)))
+    }
 }
 
 pub struct SentContent {
@@ -172,6 +179,22 @@ impl FolderCatalog {
         self.changes.insert(content_key(digest), Some(encoded(content)));
     }
 
+    /// Returns the file system on which the folder, or a mount point in it, last had entries.
+    pub(crate) fn file_system(&self, directory: &Path) -> anyhow::Result<Option<u64>> {
+        self.get(&file_system_key(directory))
+    }
+
+    pub(crate) fn set_file_system(
+        &mut self,
+        directory: &Path,
+        id: Option<u64>,
+    ) -> anyhow::Result<()> {
+        if self.file_system(directory)? != id {
+            self.changes.insert(file_system_key(directory), id.as_ref().map(encoded));
+        }
+        Ok(())
+    }
+
     /// Forgets the content that no path has any more.
     pub(crate) fn remove_released(&mut self) -> anyhow::Result<()> {
         for digest in std::mem::take(&mut self.released) {
@@ -233,6 +256,10 @@ fn decoded<T: DeserializeOwned>(value: Option<&[u8]>) -> anyhow::Result<Option<T
 fn directory_key(directory: Option<&Path>) -> Vec<u8> {
     let digest = directory.map(|it| short_digest(it.as_os_str().as_bytes()));
     [PATHS, &digest.unwrap_or_default()].concat()
+}
+
+fn file_system_key(directory: &Path) -> Vec<u8> {
+    [&b"d"[..], &short_digest(directory.as_os_str().as_bytes())].concat()
 }
 
 fn content_key(digest: Digest) -> Vec<u8> {

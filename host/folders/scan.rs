@@ -1,5 +1,6 @@
 //! `FolderScan`: compares a folder with its catalog, and packs each difference.
 
+mod drives;
 mod files;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -7,6 +8,7 @@ use std::ffi::OsString;
 use std::fs::{self, File, Metadata};
 use std::io;
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -65,6 +67,8 @@ struct ScannedDirectory {
     journals: BTreeSet<OsString>,
     private_above: u128,
     keeps_stamps: bool,
+    /// `None` above the folder.
+    device: Option<u64>,
 }
 
 impl ScannedDirectory {
@@ -86,14 +90,16 @@ impl FolderScan<'_> {
         let from = self.root.join(at.path);
         let names = self.names_in(&from).map_err(unsent)?;
         let is_private = FileAttributes::of(metadata).is_private;
-        self.put_other(at, FolderItem::Directory { is_private })?;
         let private_above =
             at.within.private_above | u128::from(is_private) << at.path.iter().count();
         let records = self.packer.catalog.records_in(Some(at.path))?;
         let is_journal = |name: &&OsString| self.is_journal(&at.path.join(name));
         let journals = names.iter().chain(records.keys()).filter(is_journal).cloned().collect();
         let keeps_stamps = keeps_stamps(&from);
-        let within = ScannedDirectory { records, journals, private_above, keeps_stamps };
+        let device = Some(metadata.dev());
+        let within = ScannedDirectory { records, journals, private_above, keeps_stamps, device };
+        self.check_drive(at, &within, &names, metadata)?;
+        self.put_other(at, FolderItem::Directory { is_private })?;
         // Removals come first: on a receiver that ignores case, `a` may be renamed to `A`.
         for (name, record) in &within.records {
             if !names.contains(name) && !within.journals.contains(name) {
@@ -193,7 +199,7 @@ impl FolderScan<'_> {
         let is_directory = matches!(record.item, FolderItem::Directory { .. });
         let deletes = deletes && !(self.excludes)(path, is_directory);
         self.remove_below(path, record, deletes)?;
-        let was_deleted = matches!(record.removal, Some((EntryChange::Delete, _)));
+        let was_deleted = record.is_deleted();
         let change = if deletes || was_deleted { EntryChange::Delete } else { EntryChange::Gone };
         let mut needs = record.needs.clone();
         if change == EntryChange::Gone && self.is_lost(record) {
