@@ -90,8 +90,10 @@ pub fn main(
         }
         // Programs that read the list without an option expect pending receipts alone.
         CourierCommand::List { pending, .. } => *pending |= json,
-        CourierCommand::Export { directory, .. } => {
-            *directory = mounts::export_directory(directory)?
+        CourierCommand::Flush { .. } => catalogs::warn_of_unfinished(node, None),
+        CourierCommand::Export { directory, to } => {
+            *directory = mounts::export_directory(directory)?;
+            catalogs::warn_of_unfinished(node, to.as_ref());
         }
         CourierCommand::Import { directory } => *directory = absolute(directory)?,
         CourierCommand::Peer(PeerCommand::Add { key, .. }) if key == "-" => {

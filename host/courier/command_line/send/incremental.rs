@@ -12,7 +12,7 @@ use compute_layout::paths::is_of_system;
 use super::{SendSession, opened, send_to_own_node};
 use crate::SendError;
 use crate::args::CourierCommand;
-use crate::command_line::catalogs::CatalogFiles;
+use crate::command_line::catalogs::{CatalogFiles, SendMark};
 use crate::command_line::report::NotSent;
 use crate::command_line::source::BundleSource;
 use crate::command_line::{NO_REPLY, count, watch_signals};
@@ -30,6 +30,12 @@ struct ScanTally {
     unsent: u64,
     grown: Vec<PathBuf>,
     lost: Vec<PathBuf>,
+}
+
+struct BegunFolder {
+    mark: SendMark,
+    catalog: FolderCatalog,
+    sent: SentFolder,
 }
 
 impl SendSession<'_> {
@@ -66,7 +72,7 @@ impl SendSession<'_> {
         let (node, patterns, nodes) = (self.node, self.patterns, self.nodes);
         let name = source.name.as_ref().context("it has no name")?;
         let root = &source.path.canonicalize()?;
-        let (catalog, sent) = self.begin_folder(name, root)?;
+        let BegunFolder { mark, catalog, sent } = self.begin_folder(name, root)?;
         let (bytes_max, deletes) = ((node.settings)()?.bundle_bytes_max, self.arguments.delete);
         let submit = &mut |increment, span| {
             let file = SentFile { increment: Some(span), ..SentFile::default() };
@@ -85,7 +91,8 @@ impl SendSession<'_> {
             path.file_name().is_some_and(is_of_system) || patterns.excludes(path, is_folder)
         };
         let on_note = &mut |path: &Path, note| tally.add(source.path.join(path), note);
-        FolderScan { root, excludes, deletes, nodes, is_interrupted, packer, on_note }.run()
+        FolderScan { root, excludes, deletes, nodes, is_interrupted, packer, on_note }.run()?;
+        Ok(mark.clear()?)
     }
 
     /// Records the path of a folder that was sent whole, so that no other one is merged into it.
@@ -95,18 +102,15 @@ impl SendSession<'_> {
             && let Some(to) = self.arguments.to.clone().or(self.node.default_destination()?)
             && let Some(peer) = self.node.peers()?.named(&to)
         {
-            let files = CatalogFiles::of(&self.node.state, peer, name);
+            let files = CatalogFiles::of(&self.node.state, peer, name.file_name());
             files.set_source(&source.path.canonicalize()?)?;
+            files.clear_mark()?;
         }
         Ok(())
     }
 
-    /// The catalog is opened first, because its lock keeps a second command out.
-    fn begin_folder(
-        &mut self,
-        name: &BundleName,
-        root: &Path,
-    ) -> anyhow::Result<(FolderCatalog, SentFolder)> {
+    /// The mark is locked first, because that keeps a second command out.
+    fn begin_folder(&mut self, name: &BundleName, root: &Path) -> anyhow::Result<BegunFolder> {
         let to = self.arguments.to.clone().or(self.node.default_destination()?);
         let to = to.context("an increment is made for one peer; name it with --to")?;
         let peers = self.node.peers()?;
@@ -114,8 +118,8 @@ impl SendSession<'_> {
         self.arguments.to = Some(to.clone());
         let BlockingClient { runtime, client } =
             opened(&mut self.carrier, self.node, &self.arguments)?;
-        let files = CatalogFiles::of(&self.node.state, peer, name);
-        let catalog = files.open_catalog()?;
+        let files = CatalogFiles::of(&self.node.state, peer, name.file_name());
+        let mark = files.lock_mark()?;
         if let Some(other) = files.source()?.filter(|it| it != root && !self.arguments.merge) {
             bail!(
                 "`{to}` gets `{}` from `{}`; give this folder another name with --name, or let it \
@@ -125,6 +129,8 @@ impl SendSession<'_> {
             );
         }
         files.set_source(root)?;
+        mark.set(name.file_name())?;
+        let catalog = files.open_catalog()?;
         let (name, expires) = (name.clone(), self.arguments.expires);
         let request = CourierCommand::BeginFolder { name, to, expires };
         let begun = send_to_own_node(client, request, Box::new(tokio::io::empty()));
@@ -134,7 +140,7 @@ impl SendSession<'_> {
         if self.arguments.again {
             folder.set_stale();
         }
-        Ok((catalog, folder))
+        Ok(BegunFolder { mark, catalog, sent: folder })
     }
 }
 
