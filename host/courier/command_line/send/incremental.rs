@@ -1,5 +1,6 @@
 //! `courier send --incremental`: the command reads the folder, and its node gets the increments.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -155,7 +156,12 @@ impl ScanTally {
             ScanNote::Lost => self.lost.push(path),
             ScanNote::Unsent(error) => {
                 self.unsent += 1;
-                print_error("error", &format_args!("`{}` is not sent: {error:#}", path.display()));
+                // Each other cause names its own remedy.
+                let errno = error.downcast_ref().and_then(io::Error::raw_os_error);
+                let remedy =
+                    errno.map_or("", |_| "; make it readable, or leave it out with --exclude");
+                let path = path.display();
+                print_error("error", &format_args!("`{path}` is not sent: {error:#}{remedy}"));
             }
         }
     }
