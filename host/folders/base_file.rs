@@ -10,7 +10,7 @@ use std::io;
 use crate::catalog::ContentRecord;
 use crate::chunk_list::{ChunkKey, ChunkLists, ListPlace, ListReader, ListedChunk};
 use crate::digest::Digest;
-use crate::manifest::ContentExtent;
+use crate::extents::ExtentMap;
 
 /// Limit on the chunks of an index, which then has 2 MiB. That is all chunks of 250 MB. In a file
 /// of 10 GB, an insertion costs the 40 chunks up to the next one in the index.
@@ -92,62 +92,4 @@ fn predict(list: &mut ListReader, key: &ChunkKey, offset: u64) -> io::Result<Opt
             return Ok((chunk.key == *key).then_some(place.offset));
         }
     }
-}
-
-/// The extents of a file, by their offsets in it.
-#[derive(Default)]
-pub struct ExtentMap {
-    pub extents: Vec<ContentExtent>,
-    /// The offset behind each extent.
-    ends: Vec<u64>,
-}
-
-impl ExtentMap {
-    fn of(extents: &[ContentExtent]) -> Self {
-        let mut map = Self::default();
-        extents.iter().for_each(|extent| map.push(*extent));
-        map
-    }
-
-    pub fn bytes(&self) -> u64 {
-        self.ends.last().copied().unwrap_or(0)
-    }
-
-    pub fn push(&mut self, mut next: ContentExtent) {
-        let end = self.bytes() + u64::from(next.bytes);
-        if let Some(last) = self.extents.pop_if(|last| continues(last, &next)) {
-            next = ContentExtent { bytes: last.bytes + next.bytes, ..last };
-            self.ends.pop();
-        }
-        self.extents.push(next);
-        self.ends.push(end);
-    }
-
-    /// Returns the number of extents after adding those of a [`ExtentMap::range`].
-    pub fn count_with(&self, range: &[ContentExtent]) -> usize {
-        let seam = self.extents.last().zip(range.first());
-        let is_joined = seam.is_some_and(|(last, next)| continues(last, next));
-        self.extents.len() + range.len() - usize::from(is_joined)
-    }
-
-    /// Returns the extents of some bytes of the file.
-    pub fn range(&self, mut offset: u64, bytes: u32) -> Vec<ContentExtent> {
-        let end = offset + u64::from(bytes);
-        let first = self.ends.partition_point(|it| *it <= offset);
-        let mut range = Vec::with_capacity(1);
-        for (extent, &extent_end) in self.extents[first..].iter().zip(&self.ends[first..]) {
-            let skipped = extent.bytes - (extent_end - offset) as u32;
-            let bytes = (extent_end.min(end) - offset) as u32;
-            range.push(ContentExtent { offset: extent.offset + skipped, bytes, ..*extent });
-            offset = extent_end;
-            if offset >= end {
-                break;
-            }
-        }
-        range
-    }
-}
-
-fn continues(last: &ContentExtent, next: &ContentExtent) -> bool {
-    last.increment == next.increment && last.offset + last.bytes == next.offset
 }

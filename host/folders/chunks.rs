@@ -13,8 +13,8 @@ const COARSE_MEAN_BYTES_MIN: usize = 16 << 10;
 pub const BEGINNING_BYTES_MAX: usize = SPREAD * COARSE_MEAN_BYTES_MIN;
 
 /// Only repetitions, such as the zeros of a disk image, have no boundary for so long. Each of their
-/// chunks may need an extent, and a changed one shrinks to about 1 kB.
-const FINE_BYTES_MAX: usize = 1 << 20;
+/// chunks may need an extent, and a changed one is compressed to a few hundred bytes.
+const FINE_BYTES_MAX: usize = 128 << 10;
 
 pub type ChunkId = [u8; 16];
 

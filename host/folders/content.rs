@@ -9,30 +9,25 @@ use std::io::Read as _;
 
 use anyhow::Context as _;
 
-use crate::base_file::{BaseFile, ExtentMap};
+use crate::base_file::BaseFile;
 use crate::catalog::{ContentRecord, SentContent};
 use crate::chunk_list::{ChunkKey, ListedChunk};
 use crate::chunks::{BEGINNING_BYTES_MAX, ChunkCutter, ChunkId, ChunkScale, short_digest};
 use crate::digest::Hasher;
-use crate::manifest::{ContentExtent, EXTENT_BYTES_MIN, bytes_of};
+use crate::extents::NewExtents;
+use crate::manifest::{ContentExtent, bytes_of};
 use crate::packer::{IncrementPacker, unsent};
 use crate::stamp::ChangedWhileRead;
-use crate::survey::{FileSurvey, PrefixReader};
-
-/// Room of an extent in a manifest, and as much again for the extents of new content.
-const EXTENT_ROOM: usize = 40;
-
-/// Bytes per read. Each read moves the rest of a cutter's buffer, which may be as long.
-const PIECE_BYTES: u64 = 1 << 20;
+use crate::survey::{FileSurvey, PIECE_BYTES, PrefixReader};
 
 const UNREADABLE_LIST: &str = "cannot read a chunk list of its catalog; send it again";
 
 /// A file whose extents are being collected.
 struct PackedFile {
-    bytes: u64,
     scale: ChunkScale,
     bases: Vec<BaseFile>,
-    extents: ExtentMap,
+    offset: u64,
+    extents: NewExtents,
     /// The offsets of recently appended chunks, for a file that repeats itself.
     appended: HashMap<ChunkKey, u64>,
 }
@@ -52,17 +47,17 @@ impl IncrementPacker<'_> {
         };
         let paths = equal.as_ref().map_or(0, |equal| equal.record.paths);
         let mut packed = self.begin_file(file, equal.or(former))?;
-        let list_scale = ChunkScale::of_list(packed.bytes);
+        let file_bytes = file.stamp.bytes;
+        let list_scale = ChunkScale::of_list(file_bytes);
         let mut list = list_scale.map(|it| self.catalog.lists.create(digest, it)).transpose()?;
         let mut scales = Vec::from_iter([ChunkScale::Coarse].into_iter().chain(list_scale));
         if !scales.contains(&packed.scale) {
             scales.push(packed.scale);
         }
-        let mut cutters =
-            Vec::from_iter(scales.iter().map(|it| ChunkCutter::new(*it, packed.bytes)));
+        let mut cutters = Vec::from_iter(scales.iter().map(|it| ChunkCutter::new(*it, file_bytes)));
         let mut chunks = Vec::new();
         let mut hasher = Hasher::default();
-        let mut buffer = vec![0; packed.bytes.min(PIECE_BYTES) as usize];
+        let mut buffer = vec![0; file_bytes.min(PIECE_BYTES) as usize];
         while let length @ 1.. = file.read(&mut buffer).map_err(unsent)? {
             hasher.update(&buffer[..length]);
             for cutter in &mut cutters {
@@ -85,15 +80,11 @@ impl IncrementPacker<'_> {
         if hasher.finish() != digest {
             return Err(unsent(ChangedWhileRead));
         }
+        let extents = packed.extents.finish(self)?;
         if let Some(list) = list {
             list.finish()?;
         }
-        Ok(ContentRecord {
-            extents: packed.extents.extents,
-            chunks,
-            samples: survey.samples,
-            paths,
-        })
+        Ok(ContentRecord { extents, chunks, samples: survey.samples, paths })
     }
 
     /// Chooses the bases, and the finest scale that they all have.
@@ -123,36 +114,30 @@ impl IncrementPacker<'_> {
                 }
             });
         }
-        let bytes = file.stamp.bytes;
-        Ok(PackedFile {
-            bytes,
-            scale,
-            bases,
-            extents: ExtentMap::default(),
-            appended: HashMap::new(),
-        })
+        let extents = NewExtents::new(self, file.stamp.bytes);
+        Ok(PackedFile { scale, bases, offset: 0, extents, appended: HashMap::new() })
     }
 
     fn pack_chunk(
         &mut self,
         file: &mut PackedFile,
         chunk: ListedChunk,
-        bytes: &[u8],
+        mut bytes: &[u8],
     ) -> anyhow::Result<()> {
-        let offset = file.extents.bytes();
-        let extents_max = self.extents_max(offset + u64::from(chunk.bytes), file.bytes);
-        let known = self.find(file, chunk)?;
-        let extents = match known.filter(|it| file.extents.count_with(it) <= extents_max) {
-            Some(extents) => extents,
-            None => {
-                if file.appended.len() >= self.indexed_chunks_max {
-                    file.appended.clear();
-                }
-                file.appended.insert(chunk.key, offset);
-                self.append(bytes)?
+        if let Some(extents) = self.find(file, chunk)? {
+            for extent in extents {
+                let part;
+                (part, bytes) = bytes.split_at(extent.bytes as usize);
+                file.extents.reuse(self, extent, part)?;
             }
-        };
-        extents.into_iter().for_each(|extent| file.extents.push(extent));
+        } else {
+            if file.appended.len() >= self.indexed_chunks_max {
+                file.appended.clear();
+            }
+            file.appended.insert(chunk.key, file.offset);
+            file.extents.append(self, bytes)?;
+        }
+        file.offset += u64::from(chunk.bytes);
         Ok(())
     }
 
@@ -163,26 +148,13 @@ impl IncrementPacker<'_> {
         chunk: ListedChunk,
     ) -> anyhow::Result<Option<Vec<ContentExtent>>> {
         for base in &mut file.bases {
-            let found = base.find(&chunk.key, file.extents.bytes()).context(UNREADABLE_LIST)?;
+            let found = base.find(&chunk.key, file.offset).context(UNREADABLE_LIST)?;
             let extents = found.map(|offset| base.extents.range(offset, chunk.bytes));
             if let Some(extents) = extents.filter(|it| self.has_all(it)) {
                 return Ok(Some(extents));
             }
         }
-        Ok(file.appended.get(&chunk.key).map(|offset| file.extents.range(*offset, chunk.bytes)))
-    }
-
-    /// Returns the most extents up to an `offset` of a file. Half of them are granted in proportion
-    /// to the offset, so that a fragmented head leaves some for the tail: a file of 2 MiB may have
-    /// 512 at its start, 768 in its middle, and 1,024 at its end.
-    ///
-    /// The rest of the file can always be appended. That takes one extent, and one for each further
-    /// increment, and a manifest allows two more than this limit and one per 4 KiB of the rest.
-    fn extents_max(&self, offset: u64, file_bytes: u64) -> usize {
-        let all =
-            (file_bytes / EXTENT_BYTES_MIN).min((self.entry_bytes_max() / EXTENT_ROOM) as u64);
-        let granted = u128::from(file_bytes) + u128::from(offset);
-        (u128::from(all) * granted / (2 * u128::from(file_bytes))) as usize
+        Ok(file.appended.get(&chunk.key).map(|offset| file.extents.appended(*offset, chunk.bytes)))
     }
 
     fn has_all(&self, extents: &[ContentExtent]) -> bool {

@@ -22,6 +22,7 @@ mod chunk_list;
 mod survey;
 mod catalog;
 mod packer;
+mod extents;
 mod base_file;
 mod content;
 mod scan;

@@ -239,3 +239,6 @@ impl FolderScan<'_> {
 fn version_of(record: &PathRecord) -> Option<FormerVersion> {
     Some(FormerVersion { digest: record.item.digest()?, increment: *record.needs.last()? })
 }
+
+#[cfg(test)]
+mod tests;

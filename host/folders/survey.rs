@@ -11,7 +11,7 @@ use memchr::memmem;
 use crate::digest::{Digest, Hasher};
 use crate::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
 
-const PIECE_BYTES: u64 = 256 << 10;
+pub const PIECE_BYTES: u64 = 256 << 10;
 
 /// The samples of a file are evenly spaced.
 const SAMPLES: u64 = 8;
