@@ -8,14 +8,15 @@
 //! | `c` digest                     | `ContentRecord`                    |
 //! | `f` id of its first chunk      | the digest of a file of several    |
 //! | `d` digest of a directory      | the file system of a mount point   |
+//! | `s`                            | the bytes of the shrunk database   |
 //!
 //! The directory `NAME.chunks` has the chunk lists of the large files that the folder has now.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -23,6 +24,7 @@ use serde::{Deserialize, Serialize};
 use crate::chunk_list::ChunkLists;
 use crate::chunks::{ChunkId, short_digest};
 use crate::digest::Digest;
+use crate::file_tree::walk;
 use crate::manifest::{ContentExtent, EntryChange, FolderItem, FolderSum, encoded};
 use crate::stamp::WriteStamp;
 use crate::storage::{Database, DatabaseFiles, FormerLayout, StorageError, WriteBatch, warn};
@@ -30,6 +32,7 @@ use compute_base::{file_lock, private_file};
 
 const HEAD: &[u8] = b"h";
 const PATHS: &[u8] = b"p";
+const SHRUNK_BYTES: &[u8] = b"s";
 
 pub struct FolderCatalog {
     database: Database,
@@ -222,9 +225,36 @@ impl FolderCatalog {
         self.database.flush(self.database.apply(batch)?)
     }
 
-    /// Removes each chunk list that no present file has. All changes must be committed.
-    pub(crate) fn remove_unused_lists(&self) -> anyhow::Result<()> {
-        let mut unused = self.lists.paths()?;
+    /// Frees the space that large files no longer need. All changes must be committed.
+    pub(crate) fn collect_garbage(&mut self) -> anyhow::Result<()> {
+        let lists = self.lists.paths()?;
+        if lists.is_empty() {
+            return Ok(());
+        }
+        self.remove_unused(lists)?;
+        // Each change of a large file rewrites all its extents, and the database by itself
+        // tolerates megabytes of garbage.
+        let shrunk_bytes: u64 = self.get(SHRUNK_BYTES)?.unwrap_or(0);
+        if self.database_bytes()? > shrunk_bytes.saturating_add(shrunk_bytes / 4) {
+            self.database.shrink()?;
+            self.changes.insert(SHRUNK_BYTES.into(), Some(encoded(&self.database_bytes()?)));
+            self.commit()?;
+        }
+        Ok(())
+    }
+
+    fn database_bytes(&self) -> Result<u64, StorageError> {
+        let mut bytes = 0;
+        let mut add = |_: &Path, metadata: &fs::Metadata| {
+            bytes += metadata.len();
+            Ok(())
+        };
+        walk(self.database.path(), &mut add).map_err(StorageError::at(self.database.path()))?;
+        Ok(bytes)
+    }
+
+    /// Removes each of these chunk lists that no present file has.
+    fn remove_unused(&self, mut unused: HashSet<PathBuf>) -> anyhow::Result<()> {
         for pair in self.database.prefixed(PATHS) {
             if unused.is_empty() {
                 break;

@@ -148,7 +148,7 @@ impl<'a> IncrementPacker<'a> {
             self.open.span.last = last;
         }
         self.close(true)?;
-        self.catalog.remove_unused_lists()
+        self.catalog.collect_garbage()
     }
 
     const fn room(&self) -> usize {

@@ -12,6 +12,7 @@ use crate::base::node_files::NodeFiles;
 use crate::base_file::INDEXED_CHUNKS_MAX;
 use crate::catalog::PathRecord;
 use crate::digest::Digest;
+use crate::file_tree::walk;
 use crate::stamp::WriteStamp;
 use crate::{
     FolderCatalog, FolderHistory, IncrementPacker, IncrementSpan, IncrementState, ScanNote,
@@ -283,6 +284,28 @@ fn only_present_files_keep_a_list() {
     fs::remove_file(sender.path("field/renamed")).unwrap();
     sender.scan();
     assert!(sender.lists().is_empty());
+}
+
+#[test]
+fn the_catalog_stays_within_a_hundredth_of_a_large_file() {
+    let mut noise = SeededNoise(1);
+    let mut sender = TestSender::new();
+    let mut file = noise.bytes(17 * MIB);
+    for day in 0..5 {
+        sender.send(&file);
+        let mut bytes = 0;
+        let mut add = |_: &Path, metadata: &fs::Metadata| {
+            bytes += metadata.len() as usize;
+            Ok(())
+        };
+        for name in ["catalog", "catalog.chunks"] {
+            walk(&sender.path(name), &mut add).unwrap();
+        }
+        assert!(bytes < file.len() / 100, "day {day}: {bytes}");
+        for _ in 0..50 {
+            file[noise.below(17 * MIB)] ^= 1;
+        }
+    }
 }
 
 #[test]
