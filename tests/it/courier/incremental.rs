@@ -3,6 +3,7 @@
 mod pruning;
 mod lost_inbox;
 mod groups;
+mod sending;
 
 use std::fs::{self, File};
 use std::io::Write as _;
