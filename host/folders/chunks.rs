@@ -36,10 +36,11 @@ impl ChunkScale {
     /// Returns the scale of the chunk list of a file, if it gets one.
     pub const fn of_list(file_bytes: u64) -> Option<Self> {
         match file_bytes.div_ceil(1 << 10) {
-            // The list would fill less than half a block of the disk.
-            ..=256 => None,
-            // A change then costs about one block of rsync, the square root of the file's length.
-            257..=16_384 => Some(Self::Fine { mean_bytes: 2 << 10 }),
+            // Most files are this short, and each list takes a block of the disk.
+            ..=64 => None,
+            // A change then costs one or two blocks of rsync: the square root of the file's length.
+            65..=768 => Some(Self::Fine { mean_bytes: 1 << 10 }),
+            769..=16_384 => Some(Self::Fine { mean_bytes: 2 << 10 }),
             // Databases and file systems change in pages of this length.
             _ => Some(Self::Fine { mean_bytes: 4 << 10 }),
         }

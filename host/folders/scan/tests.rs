@@ -22,7 +22,7 @@ use crate::{
 const PAGE: usize = 4 << 10;
 const MIB: usize = 1 << 20;
 
-/// The chunks around a change of a file below 16 MiB, on average.
+/// The chunks around a change of a file of 1 to 16 MiB, on average.
 const MARGIN_BYTES: usize = 6 << 10;
 
 /// Marsaglia's xorshift generator.
@@ -259,13 +259,13 @@ fn a_missing_or_damaged_list_costs_only_coarse_chunks() {
 
 #[test]
 fn a_file_keeps_its_chunks_when_it_changes_its_scale() {
-    let file = SeededNoise(1).bytes(16 * MIB + 1);
+    let file = SeededNoise(1).bytes(17 * MIB);
     let mut sender = TestSender::new();
     let mut former = 0;
-    for length in [MIB / 4, MIB / 4 + 1, MIB / 4 - 1, 16 * MIB, 16 * MIB + 1, 16 * MIB - 1] {
+    for length in [64, 65, 63, 768, 769, 767, 16_384, 16_385, 16_383].map(|kib| kib << 10) {
         let bytes = sender.send(&file[..length]);
-        assert!(bytes < length.saturating_sub(former) + MIB / 16, "{length}: {bytes}");
-        assert_eq!(sender.lists().len(), usize::from(length > MIB / 4));
+        assert!(bytes < length.saturating_sub(former) + MIB / 32, "{length}: {bytes}");
+        assert_eq!(sender.lists().len(), usize::from(length > MIB / 16));
         former = length;
     }
 }
