@@ -11,6 +11,7 @@ use rustix::fs::{FallocateFlags, StatVfsMountFlags};
 use rustix::io::Errno;
 
 use super::StorageError;
+use crate::process::file_bytes_max;
 
 /// Upper bound on the reserve: 1/`PART_OF_DISK` of the disk.
 const PART_OF_DISK: u64 = 20;
@@ -157,6 +158,8 @@ impl FreeSpace {
 
 /// Reserves `bytes` in a file without a name, writes some of them, and waits for the disk.
 fn try_write(directory: &Path, bytes: u64) -> io::Result<()> {
+    // A file above `ulimit -f` fails on every disk.
+    let bytes = bytes.min(file_bytes_max());
     let mut file = match tempfile::tempfile_in(directory) {
         // The directory is created again when it is needed.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
@@ -250,6 +253,24 @@ mod tests {
         }
         std::fs::remove_file(&path).unwrap();
         std::fs::create_dir(&path).unwrap();
+        reserve.try_disks();
+        reserve.check(0).unwrap();
+    }
+
+    /// The limit applies to a whole process, so the test starts itself again.
+    #[test]
+    fn a_limit_on_the_size_of_files_is_no_failure_of_the_disk() {
+        if file_bytes_max() > OPENING_BYTES {
+            let shell = "trap '' XFSZ; ulimit -f 64; exec \"$0\" --exact \"$1\"";
+            let mut child = std::process::Command::new("sh");
+            child.args(["-c", shell]).arg(std::env::current_exe().unwrap());
+            let ran = child.arg(std::thread::current().name().unwrap()).output().unwrap();
+            assert!(String::from_utf8_lossy(&ran.stdout).contains("ok. 1 passed"), "{ran:?}");
+            return;
+        }
+        let directory = tempfile::tempdir().unwrap();
+        let reserve = Reserve::new(vec![directory.path().to_owned()], OPENING_BYTES);
+        reserve.suspect();
         reserve.try_disks();
         reserve.check(0).unwrap();
     }
