@@ -7,7 +7,7 @@ use anyhow::Context as _;
 
 use compute_base::node_files::NodeFiles;
 pub use compute_base::node_files::{read_input, read_up_to};
-pub use compute_layout::paths::is_of_system;
+pub use compute_interface::exclude::is_system_file;
 use compute_slices::job::{Asset, COPIED_BYTES_MAX};
 
 /// Extensions of the audio files in a directory, for `convert` and for speech recognition.

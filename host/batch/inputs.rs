@@ -2,16 +2,18 @@
 //! `python/compute_node/inputs.py` has the same rules.
 
 use std::fs::DirEntry;
+use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 
-use crate::left_out::LeftOut;
+use crate::left_out::{LeftOut, first_of};
 use compute_base::node_files::NodeFiles;
-use compute_interface::exclude::ExcludePatterns;
+use compute_interface::exclude::{
+    ExcludePatterns, UNREADABLE_REMEDY, is_system_file, is_unreadable,
+};
 use compute_interface::terminal::print_error;
-use compute_layout::paths::is_of_system;
 use compute_sandbox::{DEFAULT_INPUT_NAME, is_file_name};
 
 /// Limit on files in one command. More is a mistake, such as the path of the whole disk.
@@ -37,6 +39,8 @@ pub struct InputFilter {
     /// Leave out the inputs that match, in the syntax of .gitignore; may be repeated
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
+    #[arg(skip)]
+    excludes_only_unreadable: bool,
 }
 
 /// The files of a directory that a command can use.
@@ -115,6 +119,18 @@ impl InputFilter {
         Self { hidden: true, ..self.clone() }
     }
 
+    /// Returns the filter for a directory of results, which may also have the inputs. The patterns
+    /// leave out only what cannot be read, so that they hide no result from a check.
+    #[must_use]
+    pub fn for_results(&self) -> Self {
+        Self { excludes_only_unreadable: true, ..self.with_hidden() }
+    }
+
+    /// Returns whether the match of a pattern leaves out the entry at `path`.
+    fn may_exclude(&self, path: &Path) -> bool {
+        !self.excludes_only_unreadable || is_unreadable(path)
+    }
+
     /// Finds the inputs, and prints what it leaves out.
     pub fn select(&self, named: &[PathBuf], wanted: WantedFiles) -> anyhow::Result<Vec<InputFile>> {
         let list = self.search(named, wanted)?;
@@ -125,13 +141,13 @@ impl InputFilter {
     /// Finds the inputs in silence. The data of nodes is never among them: it has slices of others.
     pub fn search(&self, named: &[PathBuf], wanted: WantedFiles) -> anyhow::Result<InputList> {
         let mut walk = InputWalk {
-            takes_hidden: self.hidden,
+            filter: self,
             patterns: ExcludePatterns::new(&self.exclude)?,
             nodes: NodeFiles::default(),
             list: InputList::default(),
         };
         for path in named {
-            if walk.patterns.excludes_named(path, named.len() > 1) {
+            if walk.patterns.excludes_named(path, named.len() > 1) && self.may_exclude(path) {
                 walk.list.left_out.excluded.push(path.display().to_string());
             } else if path.is_dir() {
                 walk.add_directory(path, wanted)?;
@@ -164,6 +180,14 @@ impl InputList {
     pub fn print_notes(&self) {
         self.left_out.print(&self.subject);
         self.warnings.iter().for_each(|warning| print_error("warning", warning));
+        // Each command fails on these inputs in its own way, and most go on with the others.
+        let unreadable = self.files.iter().filter(|file| is_unreadable(&file.source));
+        let unreadable = Vec::from_iter(unreadable.map(|file| file.source.display().to_string()));
+        if !unreadable.is_empty() {
+            let names = first_of(&unreadable);
+            let rule = "an input that cannot be read fails the command";
+            print_error("warning", &format_args!("{names}: {rule}; {UNREADABLE_REMEDY}"));
+        }
     }
 }
 
@@ -184,21 +208,21 @@ pub fn path_ends(path: &Path) -> impl Iterator<Item = PathBuf> {
 }
 
 /// Returns the absolute path of a directory. Links keep their names, unless the path has `..`.
-pub(crate) fn absolute(directory: &Path) -> std::io::Result<PathBuf> {
+pub(crate) fn absolute(directory: &Path) -> io::Result<PathBuf> {
     match directory.iter().any(|name| name == "..") {
         true => directory.canonicalize(),
         false => std::path::absolute(Path::new(".").join(directory)),
     }
 }
 
-struct InputWalk {
-    takes_hidden: bool,
+struct InputWalk<'a> {
+    filter: &'a InputFilter,
     patterns: ExcludePatterns,
     nodes: NodeFiles,
     list: InputList,
 }
 
-impl InputWalk {
+impl InputWalk<'_> {
     fn add(&mut self, file: InputFile) -> anyhow::Result<()> {
         ensure!(
             self.list.files.len() < FILES_MAX,
@@ -245,8 +269,14 @@ impl InputWalk {
     fn enter(&mut self, directory: &Path, above: &Path, wanted: WantedFiles) -> anyhow::Result<()> {
         let context = || format!("cannot list the directory `{}`", directory.display());
         let entries = std::fs::read_dir(directory).and_then(Iterator::collect);
+        let entries = entries.map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied if above != "" => {
+                anyhow!("{error}; {UNREADABLE_REMEDY}")
+            }
+            _ => error.into(),
+        });
         let mut entries: Vec<DirEntry> = entries.with_context(context)?;
-        entries.retain(|entry| !is_of_system(&entry.file_name()));
+        entries.retain(|entry| !is_system_file(&entry.path()));
         entries.sort_by_cached_key(DirEntry::file_name);
         for entry in entries {
             let path = entry.path();
@@ -254,11 +284,11 @@ impl InputWalk {
             let kind = entry.file_type().with_context(context)?;
             let is_directory = kind.is_dir();
             let left_out = &mut self.list.left_out;
-            if self.patterns.excludes(&below, is_directory) {
+            if self.patterns.excludes(&below, is_directory) && self.filter.may_exclude(&path) {
                 left_out.excluded.push(path.display().to_string());
             } else if is_directory && self.nodes.is_data(&path) {
                 left_out.data.push(path.display().to_string());
-            } else if is_hidden(&below) && !self.takes_hidden {
+            } else if is_hidden(&below) && !self.filter.hidden {
                 // Nobody misses `.gitkeep`, but `.cover.jpg` may be wanted among photos.
                 if is_directory || wanted.includes(&below) {
                     left_out.hidden.push(path.display().to_string());

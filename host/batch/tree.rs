@@ -1,6 +1,5 @@
 //! Trees of files on disk: packed for a program, and unpacked from its output.
 
-use std::ffi::OsStr;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -12,6 +11,7 @@ use super::files;
 use super::left_out::LeftOut;
 use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::{self, ArchivedData, NodeFiles};
+use compute_layout::paths::is_of_system;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{
     ArchiveContent, ArchiveEntry, ArchiveWriter, NotAModule, TarTree, format_of, is_file_name,
@@ -22,6 +22,11 @@ use compute_slices::job::COPIED_BYTES_MAX;
 
 /// First bytes of data that gzip has compressed.
 const GZIP: &[u8] = b"\x1f\x8b";
+
+/// The entries that earlier releases have skipped: all of [`files::is_system_file`] but an empty
+/// `lost+found`, and at first none.
+const FORMER_SKIPS: [fn(&Path) -> bool; 2] =
+    [|path| path.file_name().is_some_and(is_of_system), |_| false];
 
 /// The tree of a program, as a plain archive.
 pub enum PackedTree {
@@ -43,13 +48,13 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
     let context = || format!("cannot read the tree `{}`", path.display());
     let mut left_out = LeftOut::default();
     let tree = if path.is_dir() {
-        let packed = pack(path, &files::is_of_system, &mut left_out);
-        // The first releases took system files such as `.DS_Store` too.
+        let packed = pack(path, files::is_system_file, &mut left_out).map_err(with_remedy);
         let is_other = |packed: &Vec<u8>| named.is_some_and(|named| named != Digest::of(packed));
         match packed {
             Ok(packed) if is_other(&packed) => {
-                let whole = pack(path, &|_| false, &mut LeftOut::default());
-                Ok(whole.ok().filter(|whole| !is_other(whole)).unwrap_or(packed))
+                let former = |skips| pack(path, skips, &mut LeftOut::default()).ok();
+                let mut former = FORMER_SKIPS.into_iter().filter_map(former);
+                Ok(former.find(|former| !is_other(former)).unwrap_or(packed))
             }
             packed => packed,
         }
@@ -63,6 +68,16 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
     };
     left_out.print(&format!("`{}`", path.display()));
     tree.with_context(context)
+}
+
+/// Adds the remedy for an unreadable entry. The option `--exclude` of commands selects only inputs.
+fn with_remedy(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref().map(io::Error::kind) {
+        Some(io::ErrorKind::PermissionDenied) => anyhow::anyhow!(
+            "{error:#}; make it readable, or name an archive without it, from `tar --exclude`"
+        ),
+        _ => error,
+    }
 }
 
 /// Returns the plain archive with the files that tar programs extract from `bytes`.
@@ -112,11 +127,7 @@ fn decompress(compressed: &[u8]) -> anyhow::Result<Vec<u8>> {
 
 /// Packs a directory without the entries that `skips` names. The archive depends only on names,
 /// links and contents.
-fn pack(
-    top: &Path,
-    skips: &dyn Fn(&OsStr) -> bool,
-    left_out: &mut LeftOut,
-) -> anyhow::Result<Vec<u8>> {
+fn pack(top: &Path, skips: fn(&Path) -> bool, left_out: &mut LeftOut) -> anyhow::Result<Vec<u8>> {
     let nodes = NodeFiles::default();
     nodes.check_path(top)?;
     // The time is unknown, so that another copy of the directory gives the same archive.
@@ -127,7 +138,7 @@ fn pack(
         let context = |path: &Path| format!("`{}`", top.join(path).display());
         let entries = fs::read_dir(top.join(&directory)).and_then(Iterator::collect);
         let mut entries: Vec<fs::DirEntry> = entries.with_context(|| context(&directory))?;
-        entries.retain(|entry| !skips(&entry.file_name()));
+        entries.retain(|entry| !skips(&entry.path()));
         entries.sort_by_key(fs::DirEntry::file_name);
         for entry in entries {
             let path = directory.join(entry.file_name());
@@ -170,7 +181,7 @@ pub const UNSET_S: u64 = 946_684_800;
 pub fn digest_of_output(
     mut files: Vec<(Vec<u8>, PathBuf)>,
     time_s: u64,
-    skips: fn(&OsStr) -> bool,
+    skips: fn(&Path) -> bool,
 ) -> io::Result<Digest> {
     let mut archive = ArchiveWriter::new(HashWriter::default(), time_s);
     let mut left = Limits::MEMORY_BYTES_MAX;
@@ -185,7 +196,7 @@ pub fn digest_of_output(
                 above.push(b'/');
             }
             let mut entries = fs::read_dir(&path)?.collect::<io::Result<Vec<_>>>()?;
-            entries.retain(|entry| !skips(&entry.file_name()));
+            entries.retain(|entry| !skips(&entry.path()));
             let named = |entry: &fs::DirEntry| {
                 ([above.as_slice(), entry.file_name().as_bytes()].concat(), entry.path())
             };

@@ -228,7 +228,7 @@ impl CompareArgs {
     ) -> anyhow::Result<Option<ExpectedResults>> {
         let Some(path) = &self.expected else { return Ok(None) };
         let copy = spool.copy_of(path, u64::MAX)?;
-        ExpectedResults::open(path, copy.as_ref().unwrap_or(path), inputs).map(Some)
+        ExpectedResults::open(path, copy.as_ref().unwrap_or(path), inputs, &self.filter).map(Some)
     }
 
     /// Returns a writer that replaces nothing that the comparison has read.

@@ -35,7 +35,12 @@ pub struct ExpectedResults {
 
 impl ExpectedResults {
     /// `path` is `name`, or the copy of a pipe.
-    pub fn open(name: &Path, path: &Path, inputs: &[ComparedInput]) -> anyhow::Result<Self> {
+    pub fn open(
+        name: &Path,
+        path: &Path,
+        inputs: &[ComparedInput],
+        filter: &InputFilter,
+    ) -> anyhow::Result<Self> {
         let result_names = inputs.iter().map(|input| input.result_name.clone()).collect();
         let inputs: HashSet<_> = inputs.iter().map(|input| &input.file.source).collect();
         let name = name.display().to_string();
@@ -47,8 +52,7 @@ impl ExpectedResults {
             "--expected `{name}` is one file, and there are several inputs; name a directory"
         );
         let mut by_stem: HashMap<_, Vec<_>> = HashMap::new();
-        let all = InputFilter::default().with_hidden();
-        for file in all.search(&[path.to_owned()], WantedFiles::All)?.files {
+        for file in filter.for_results().search(&[path.to_owned()], WantedFiles::All)?.files {
             by_stem.entry(file.source.with_extension("")).or_default().push(file.source);
         }
         let mut stems = HashSet::new();
@@ -200,7 +204,7 @@ fn is_proven(path: &Path, result: &GuestResult, proof: &SliceProof) -> anyhow::R
     }
     let time_s = proof.job().world.time_unix_ms / 1_000;
     let digest = |skips| tree::digest_of_output(vec![(Vec::new(), path.to_owned())], time_s, skips);
-    Ok(digest(|_| false)? == proven || digest(files::is_of_system)? == proven)
+    Ok(digest(|_| false)? == proven || digest(files::is_system_file)? == proven)
 }
 
 fn add_claim(result: &mut GuestResult, proof: &SliceProof) -> anyhow::Result<()> {

@@ -43,8 +43,8 @@ pub fn check_target(path: &Path, target: &[u8]) -> anyhow::Result<()> {
         && names.by_ref().skip_while(|name| *name == b"..").all(|name| name != b"..");
     ensure!(
         is_inside,
-        "it is a link to `{}`, which may be outside of the folder; replace it by a copy, or remove \
-        it",
+        "it is a link to `{}`, which may be outside of the folder; replace it by a copy, or leave \
+        it out with --exclude",
         printable(&String::from_utf8_lossy(target))
     );
     Ok(())

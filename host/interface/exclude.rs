@@ -1,10 +1,40 @@
-//! `--exclude`: patterns in the syntax of `.gitignore`.
+//! The entries that a walk of a user's directory leaves out: the files of systems, and the matches
+//! of `--exclude`, in the syntax of `.gitignore`.
 
 use std::cell::Cell;
+use std::io;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use compute_layout::paths::is_of_system;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
+use rustix::fs::{Access, AtFlags, CWD};
+use rustix::io::Errno;
+
+pub const UNREADABLE_REMEDY: &str = "make it readable, or leave it out with --exclude";
+
+/// Returns whether a system has made the entry at `path`, and not its user.
+///
+/// `mkfs` makes `lost+found` at the top of a volume. That directory is empty, and only root can
+/// read it. One in which this user finds files is kept, because these are recovered or own files.
+pub fn is_system_file(path: &Path) -> bool {
+    let shows_no_file = || match path.read_dir() {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(error) => error.kind() == io::ErrorKind::PermissionDenied,
+    };
+    let is_directory = || path.symlink_metadata().is_ok_and(|found| found.is_dir());
+    let name = path.file_name().unwrap_or_default();
+    is_of_system(name) || name == "lost+found" && is_directory() && shows_no_file()
+}
+
+/// Returns whether this user lacks the permission to read `path`, or it is a broken link.
+pub fn is_unreadable(path: &Path) -> bool {
+    match rustix::fs::accessat(CWD, path, Access::READ_OK, AtFlags::EACCESS) {
+        Err(Errno::ACCESS) => true,
+        Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => path.is_symlink(),
+        _ => false,
+    }
+}
 
 pub struct ExcludePatterns(Vec<ExcludePattern>);
 

@@ -67,7 +67,7 @@ impl ProofDirectory {
             "after the directory `{}`, name only that of the inputs",
             top.display()
         );
-        let all = InputFilter::default().with_hidden();
+        let all = held.filter.for_results();
         let wanted = WantedFiles::WithExtension(&["proof"]);
         let (mut found, mut others) = match all.search(std::slice::from_ref(top), wanted) {
             Ok(list) => (sources_of(&list.files), list.others),
@@ -225,7 +225,7 @@ impl ProofDirectory {
         mut each: impl FnMut(&Path, bool, CheckedProof) -> anyhow::Result<()>,
     ) -> anyhow::Result<()> {
         let proofs: Vec<_> = self.proofs.clone().into_iter().zip((0..).map(is_chosen)).collect();
-        let mut answers = answers.map(index_of).transpose()?;
+        let mut answers = answers.map(|answers| index_of(answers, &self.filter)).transpose()?;
         for batch in proofs.chunks(if answers.is_some() { ANSWERS_MAX } else { 1 }) {
             let mut read = Vec::new();
             for (path, is_chosen) in batch {
@@ -280,8 +280,8 @@ impl ProofDirectory {
     }
 }
 
-fn index_of(directory: &Path) -> anyhow::Result<FileIndex> {
-    Ok(FileIndex::of(sources_of(&candidates(directory, &InputFilter::default())?)))
+fn index_of(directory: &Path, filter: &InputFilter) -> anyhow::Result<FileIndex> {
+    Ok(FileIndex::of(sources_of(&candidates(directory, &filter.for_results())?)))
 }
 
 /// Returns the name of a file, with and without its extension.

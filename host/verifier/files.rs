@@ -10,9 +10,10 @@ use anyhow::{Context as _, ensure};
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_base::storage::digest_of;
-use compute_batch::files::is_of_system;
 use compute_batch::inputs::{InputFile, InputFilter, WantedFiles};
+use compute_interface::exclude::{is_system_file, is_unreadable};
 use compute_layout::ResultLayout;
+use compute_layout::paths::is_of_system;
 use compute_proof::Blob;
 
 /// Most entries below a directory, or in a pack.
@@ -61,7 +62,8 @@ pub fn siblings(file: &Path) -> impl Iterator<Item = PathBuf> {
     entries.map(|entry| file.with_file_name(entry.file_name())).take(ENTRIES_MAX)
 }
 
-/// Returns the relative paths of all entries below `top`, sorted. Follows no link.
+/// Returns the relative paths of all entries below `top`, sorted. Follows no link, and leaves out
+/// the unreadable directories of a system.
 pub fn walk(top: &Path) -> anyhow::Result<Vec<(PathBuf, FileType)>> {
     let (mut found, mut waiting) = (Vec::new(), vec![PathBuf::new()]);
     while let Some(directory) = waiting.pop() {
@@ -69,6 +71,9 @@ pub fn walk(top: &Path) -> anyhow::Result<Vec<(PathBuf, FileType)>> {
         for entry in fs::read_dir(top.join(&directory)).with_context(context)? {
             let entry = entry.with_context(context)?;
             let (path, kind) = (directory.join(entry.file_name()), entry.file_type()?);
+            if kind.is_dir() && is_system_file(&entry.path()) && is_unreadable(&entry.path()) {
+                continue;
+            }
             ensure!(found.len() < ENTRIES_MAX, "`{}` has over {ENTRIES_MAX} files", top.display());
             waiting.extend(kind.is_dir().then(|| path.clone()));
             found.push((path, kind));

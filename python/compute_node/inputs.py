@@ -158,7 +158,8 @@ def walk(top: Path, out: FileName | None, filter: InputFilter) -> Iterator[Input
                 directories.append(path)
             elif os.path.isfile(entry):
                 yield InputFile(top / path, path)
-            else:
+            # An unreadable `lost+found` is a file of the system: host/interface/exclude.rs.
+            elif not (is_directory and entry.name == "lost+found"):
                 filter.leave_out(path, "only regular files in readable directories are inputs")
         waiting += reversed(directories)
 

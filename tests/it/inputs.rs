@@ -1,6 +1,8 @@
 //! Directories as inputs, and the names of their results. `tests/table/inputs.py` compares the
 //! commands with each other, and with Python.
 
+mod unreadable;
+
 use std::ffi::OsStr;
 use std::fs;
 use std::os::unix::ffi::OsStrExt as _;

@@ -9,7 +9,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use compute_folders::rules::{UNKNOWN_KIND, check_target};
 use compute_folders::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
 use tar::{Builder, EntryType, Header};
@@ -19,8 +19,7 @@ use crate::base::private_file;
 use crate::digest::{Digest, Hasher};
 use crate::unpack::FolderTally;
 use crate::wire::FileAttributes;
-use compute_interface::exclude::ExcludePatterns;
-use compute_layout::paths::is_of_system;
+use compute_interface::exclude::{ExcludePatterns, UNREADABLE_REMEDY, is_system_file};
 
 const CONTENT_DOMAIN: &str = "compute-host courier folder v1";
 
@@ -80,6 +79,9 @@ impl FolderToPack<'_> {
                 packer.add(&from, &path, first.get(packer.entries.len())).map_err(|error| {
                     match error.downcast_ref().map(io::Error::kind) {
                         Some(io::ErrorKind::NotFound) => ChangedWhileRead.into(),
+                        Some(io::ErrorKind::PermissionDenied) => {
+                            anyhow!("{error:#}; {UNREADABLE_REMEDY}")
+                        }
                         _ => error,
                     }
                 });
@@ -166,7 +168,9 @@ impl Packer<'_> {
             let entry = entry?;
             let name = entry.file_name();
             let is_folder = entry.file_type()?.is_dir();
-            if is_of_system(&name) || self.folder.patterns.excludes(&path.join(&name), is_folder) {
+            if is_system_file(&entry.path())
+                || self.folder.patterns.excludes(&path.join(&name), is_folder)
+            {
                 self.excluded += 1;
             } else {
                 names.push(name);
