@@ -4,6 +4,7 @@ mod nodejs;
 mod help;
 mod suggestion;
 mod url_paths;
+mod detached;
 mod called;
 mod connect;
 mod cache;
@@ -31,6 +32,7 @@ use anyhow::{Context as _, bail};
 use clap::{Parser, Subcommand};
 
 use self::cache::{CACHE_EXAMPLES, CacheArgs};
+use self::detached::DetachedValue;
 use self::health::HEALTH_EXAMPLES;
 use self::key::{KEY_EXAMPLES, KeyCommand};
 use self::price::BoardCommand;
@@ -71,6 +73,8 @@ struct Cli {
     data_dir: PathBuf,
     #[command(subcommand)]
     command: NodeCommand,
+    #[arg(skip)]
+    detached: Vec<DetachedValue>,
 }
 
 #[derive(Subcommand)]
@@ -185,7 +189,7 @@ fn check_data_dir(data_dir: &DataDir) -> anyhow::Result<()> {
 pub fn main() -> ExitCode {
     // The error is about threads, and at this point only an emulator can have one.
     let _ = crate::serve_if_child();
-    let Cli { data_dir, command } = called::parse();
+    let Cli { data_dir, command, detached } = called::parse();
     let data_dir = DataDir::new(data_dir);
     if let Err(error) = prepare_data_dir(&command, &data_dir) {
         print_error("error", &error);
@@ -193,7 +197,7 @@ pub fn main() -> ExitCode {
     }
     let end = match command {
         NodeCommand::Short(command) | NodeCommand::Compute(Deferred(command)) => {
-            compute(command, &data_dir)
+            compute(command, &detached, &data_dir)
         }
         NodeCommand::CompileForLater => compile_for_later(&data_dir),
         NodeCommand::CompileIncluded { directory } => done(write_sections(&directory)),
@@ -227,17 +231,26 @@ pub fn main() -> ExitCode {
         Err(error) if is_broken_pipe(&error) => ExitStatus::Done.into(),
         Err(error) => {
             print_error("error", &format_args!("{error:#}"));
+            detached.iter().for_each(DetachedValue::print_hint);
             ExitStatus::Error.into()
         }
     }
 }
 
-fn compute(command: ComputeCommand, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+fn compute(
+    command: ComputeCommand,
+    detached: &[DetachedValue],
+    data_dir: &DataDir,
+) -> anyhow::Result<ExitStatus> {
     match command {
         ComputeCommand::Slices(command) => {
             crate::commands::main(command, connect::session(data_dir))
         }
-        ComputeCommand::Courier(Deferred(WithJson { command, json })) => {
+        ComputeCommand::Courier(Deferred(WithJson { mut command, json })) => {
+            if let CourierCommand::Send(arguments) = &mut command {
+                let after_seal = detached.iter().find(|it| it.option == "--seal");
+                arguments.after_seal = after_seal.and_then(|it| it.word.to_str()?.parse().ok());
+            }
             let adds_state = command.adds_state();
             let open = || {
                 let data_dir = if adds_state { data_dir } else { &connect::existing(data_dir)? };

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _};
 
+use super::detached::DetachedValue;
 use super::{Cli, help, nodejs, suggestion, url_paths};
 use crate::base::program::{self, NODE, named};
 use crate::interface::terminal::{ExitStatus, print_error};
@@ -25,17 +26,24 @@ const HOME_HELP: &str = "Directory of the node's config, state and cache [defaul
 /// Parses the command line. An empty environment variable counts as unset.
 pub fn parse() -> Cli {
     program::called_as(&env::args_os().next().unwrap_or_default());
-    let matches = deferring(completed, || without_empty_settings(command()).try_get_matches());
+    let words = Vec::from_iter(env::args_os());
+    let mut detached = Vec::new();
+    let matches = deferring(completed, || {
+        let mut command = without_empty_settings(command());
+        let matches = command.try_get_matches_from_mut(&words);
+        matches.inspect(|matches| detached = DetachedValue::all(&command, matches, &words))
+    });
     if let Ok(Err(error)) = matches.as_ref().map(|matches| url_paths::refuse(NODE, matches)) {
         print_error("error", &error);
         std::process::exit(ExitStatus::Error as i32);
     }
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
-    parsed.unwrap_or_else(|mut error| {
+    let parsed = parsed.unwrap_or_else(|mut error| {
         nodejs::hand_over(&error);
         suggestion::improve(&mut error, command);
         error.exit()
-    })
+    });
+    Cli { detached, ..parsed }
 }
 
 fn without_empty_settings(command: Command) -> Command {

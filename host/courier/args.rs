@@ -202,6 +202,10 @@ pub struct SendArguments {
     #[arg(long, value_name = "PEER", num_args = 0..=1, require_equals = true)]
     #[serde(skip)]
     pub seal: Option<Option<KeyName>>,
+    /// The word after `--seal` and a space, which is among the `paths`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub after_seal: Option<KeyName>,
     /// Let this remote carry them to its peer of --to, with the token as the sender
     #[arg(long, value_name = "REMOTE", requires = "to", conflicts_with = "sender")]
     #[serde(skip)]

@@ -1,5 +1,6 @@
 //! `node run` and related commands when everything succeeds.
 
+mod detached;
 mod help;
 mod limits;
 

@@ -9,7 +9,7 @@ use compute_interface::terminal::print_error;
 
 use super::CourierNode;
 use crate::args::SendArguments;
-use crate::key::PublicKey;
+use crate::key::{KeyName, PublicKey};
 use crate::sealed::{SEALED_NAME, seal};
 use crate::{HttpForwarder, SendError};
 
@@ -25,10 +25,7 @@ impl Seal {
     /// sealed bundles. If that cannot be asked, a note says so.
     pub fn of(arguments: &SendArguments, node: &CourierNode<'_>) -> anyhow::Result<Option<Self>> {
         let Some(peer) = arguments.seal.clone() else { return Ok(None) };
-        let destination = match &arguments.to {
-            Some(to) => Some(to.clone()),
-            None => node.default_destination()?,
-        };
+        let destination = destination_of(arguments, node)?;
         let peer = peer.or_else(|| destination.clone());
         let peer = peer.context("a bundle is sealed for one peer; name it with --to")?;
         ensure!(
@@ -71,5 +68,34 @@ impl Seal {
             request.file.sealed_name = name;
         }
         Ok(Box::new(sealed))
+    }
+}
+
+/// Refuses `--seal carol` if `carol` is a peer, and not the destination, who could read the bundle.
+pub fn check_word_after_seal(
+    arguments: &SendArguments,
+    node: &CourierNode<'_>,
+) -> anyhow::Result<()> {
+    // The only path cannot be meant as a peer.
+    let Some(word) = arguments.after_seal.as_ref().filter(|_| arguments.paths.len() > 1) else {
+        return Ok(());
+    };
+    ensure!(
+        destination_of(arguments, node)?.as_ref() == Some(word)
+            || node.peers()?.named(word).is_none(),
+        "`--seal {word}` would seal for the destination, and take the peer `{word}` for the sender \
+        or a file; write `--seal={word}` to seal for this peer, or else `--seal --sender {word}` \
+        or `--seal ./{word}`"
+    );
+    Ok(())
+}
+
+fn destination_of(
+    arguments: &SendArguments,
+    node: &CourierNode<'_>,
+) -> anyhow::Result<Option<KeyName>> {
+    match &arguments.to {
+        Some(to) => Ok(Some(to.clone())),
+        None => node.default_destination(),
     }
 }

@@ -14,7 +14,7 @@ use compute_interface::terminal::{ExitStatus, interrupted, print_error};
 use tokio::io::AsyncReadExt as _;
 
 use super::report::{NotSent, SendReport};
-use super::seal::Seal;
+use super::seal::{Seal, check_word_after_seal};
 use super::source::{BundleSource, SourceReading, cannot_read, check_names, is_stdin};
 use super::{CourierNode, NO_REPLY, remote};
 use crate::args::{CourierCommand, SendArguments};
@@ -33,6 +33,7 @@ pub fn send(
     json: bool,
     node: &CourierNode<'_>,
 ) -> anyhow::Result<ExitStatus> {
+    check_word_after_seal(&arguments, node)?;
     let mut paths = take_paths(&mut arguments, node)?;
     let (given, patterns) = (paths.len(), ExcludePatterns::new(&arguments.exclude)?);
     let is_list = given > 1 || arguments.files;
@@ -100,6 +101,10 @@ fn take_paths(
                         first.display()
                     );
                     print_error("warning", &warning);
+                }
+                if arguments.after_seal.as_ref().is_some_and(|name| name.to_string() == word) {
+                    let note = "is taken as the sender; to seal for a peer, write `--seal=PEER`";
+                    print_error("note", &format_args!("`{word}` {note}"));
                 }
                 if arguments.to.is_none() {
                     note_peer_as_sender(&sender, node)?;
