@@ -52,6 +52,7 @@ use crate::interface::terminal::{ExitStatus, is_broken_pipe, print, print_error,
 use crate::modules::{LATER_COMMAND, write_sections};
 use crate::node::{DataDir, DirAccess, LockedDataDir, OpenNotice};
 use crate::sandbox::{FILE_BYTES_MAX, lower_background_thread};
+use crate::storage::RequiredFile;
 use compute_batch::NewFiles;
 use compute_batch::deferred::Deferred;
 
@@ -152,18 +153,31 @@ fn prepare_data_dir(command: &NodeCommand, data_dir: &DataDir) -> anyhow::Result
     match command {
         NodeCommand::CompileForLater
         | NodeCommand::CompileIncluded { .. }
-        | NodeCommand::Completions { .. } => Ok(()),
-        // These have a log.
-        NodeCommand::Serve(_) | NodeCommand::Work(_) => check_data_dir(data_dir),
-        // This one changes nothing unless asked.
-        NodeCommand::Fsck(_) => check_data_dir(data_dir),
-        _ => {
-            check_data_dir(data_dir)?;
-            // A command that needs the state reports a failure itself.
-            let _ = data_dir.make_private(&print_notice);
-            Ok(())
-        }
+        | NodeCommand::Completions { .. } => return Ok(()),
+        _ => check_data_dir(data_dir)?,
     }
+    match command {
+        // This one changes nothing unless asked.
+        NodeCommand::Fsck(_) => return Ok(()),
+        // These leave a backup as it is.
+        NodeCommand::Backup(_)
+        | NodeCommand::Health
+        | NodeCommand::Short(ComputeCommand::Slices(SliceCommand::Doctor(_)))
+        | NodeCommand::Compute(Deferred(ComputeCommand::Slices(SliceCommand::Doctor(_)))) => {
+            if data_dir.has_manifest() {
+                return Ok(());
+            }
+        }
+        NodeCommand::Key(Deferred(WithJson { command: KeyCommand::Import { .. }, .. })) => {
+            data_dir.adopt_backup(&[RequiredFile::Key])?;
+        }
+        _ => data_dir.adopt_backup(&[])?,
+    }
+    // A service has a log for the notice. A command that needs the state reports a failure itself.
+    if !matches!(command, NodeCommand::Serve(_) | NodeCommand::Work(_)) {
+        let _ = data_dir.make_private(&print_notice);
+    }
+    Ok(())
 }
 
 /// Refuses a data directory that exists and is not a directory.

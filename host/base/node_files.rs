@@ -36,8 +36,12 @@ const KEY_TITLE: &[u8] = b"compute-host node key v";
 /// Parts of an access to a cluster, which is one line of JSON.
 const ACCESS_PARTS: [&[u8]; 2] = [b"{\"servers\":\"", b"\"login\":{\"authority\":"];
 
+/// The list of a backup's files. Its name sorts first, so that a copy that broke off has it.
+pub const BACKUP_MANIFEST: &str = "0-backup-manifest";
+
 /// Entries of a data directory beside `state`.
-const DATA: [&str; 4] = ["cache", "config.toml", "price_board.bin", "price_board.journal"];
+const DATA: [&str; 5] =
+    [BACKUP_MANIFEST, "cache", "config.toml", "price_board.bin", "price_board.journal"];
 
 /// The `.gitignore` of a new data directory. A `.gitignore` with other bytes is the user's own
 /// file.

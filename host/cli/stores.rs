@@ -35,9 +35,10 @@ pub struct FsckArgs {
     /// Rebuild what is damaged, as far as possible; the node must not be running
     #[arg(long)]
     repair: bool,
-    /// Let the node start anew without its lost `key`, `ledger` or `config`; may be repeated
+    /// Let the node start anew without its lost `key`, `ledger` or `config`, or from a backup that
+    /// lacks files of its `manifest`; may be repeated
     #[arg(long, value_name = "WHAT", value_parser = parse_file)]
-    forget: Vec<RequiredFile>,
+    forget: Vec<ForgottenFile>,
     /// Print JSON instead
     #[arg(long)]
     json: bool,
@@ -51,9 +52,18 @@ Examples:
 
 Exit codes: 0 all stores are whole, 1 there are problems, 2 an error.";
 
-fn parse_file(name: &str) -> Result<RequiredFile, &'static str> {
-    let file = RequiredFile::ALL.into_iter().find(|file| file.name() == name);
-    file.ok_or("expected `key`, `ledger` or `config`")
+#[derive(Clone, Copy)]
+enum ForgottenFile {
+    Required(RequiredFile),
+    Manifest,
+}
+
+fn parse_file(name: &str) -> Result<ForgottenFile, &'static str> {
+    match RequiredFile::ALL.into_iter().find(|file| file.name() == name) {
+        Some(file) => Ok(ForgottenFile::Required(file)),
+        None if name == "manifest" => Ok(ForgottenFile::Manifest),
+        None => Err("expected `key`, `ledger`, `config` or `manifest`"),
+    }
 }
 
 pub fn backup(args: &BackupArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
@@ -86,7 +96,17 @@ pub fn backup(args: &BackupArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatu
 
 pub fn fsck(args: &FsckArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     check_used(data_dir)?;
-    args.forget.iter().try_for_each(|file| file.forget(&data_dir.state()))?;
+    let mut forgotten = Vec::new();
+    for file in &args.forget {
+        match file {
+            ForgottenFile::Required(file) => forgotten.push(*file),
+            ForgottenFile::Manifest => data_dir.retire_manifest()?,
+        }
+    }
+    if args.repair || !forgotten.is_empty() {
+        data_dir.adopt_backup(&forgotten)?;
+    }
+    forgotten.iter().try_for_each(|file| file.forget(&data_dir.state()))?;
     let (mut repairs, mut problems) = (Vec::new(), Vec::new());
     if args.repair {
         let locked = data_dir.try_lock(DirAccess::Exclusive)?.context(
@@ -108,7 +128,10 @@ pub fn fsck(args: &FsckArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
 fn check_used(data_dir: &DataDir) -> anyhow::Result<()> {
     let path = data_dir.path().display();
     let is_used = data_dir.state().try_exists().with_context(|| format!("cannot read `{path}`"))?;
-    ensure!(is_used, "`{path}` has no `state` of a node; name its directory with --data-dir");
+    ensure!(
+        is_used || data_dir.has_manifest(),
+        "`{path}` has no `state` of a node; name its directory with --data-dir"
+    );
     Ok(())
 }
 

@@ -5,7 +5,9 @@
 //! its writes during the last passes, so that such a moment comes.
 
 mod mirror;
+mod manifest;
 
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
@@ -13,16 +15,21 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 
+use self::manifest::{BackupManifest, ExpectedContent};
 use self::mirror::Mirror;
 use super::DataDir;
 use super::fsck::DATABASES;
 use super::required::UNFINISHED_BACKUP;
+use crate::base::line_file::LineList as _;
+use crate::base::node_files::BACKUP_MANIFEST;
 use crate::base::pause::{PAUSE_MAX, pause_writes};
 use crate::base::private_file;
 use crate::storage::if_exists;
 
 /// Files that the node builds again, and deliveries that it has not acknowledged.
 const LEFT_OUT: [&str; 4] = ["ledger.index", "turns", "proofs.names", "courier/partial"];
+
+const CONFIG: &str = "config.toml";
 
 /// The second of these passes copies what has changed during the long first one.
 const PASSES_BEFORE_PAUSE: usize = 2;
@@ -43,24 +50,26 @@ impl DataDir {
         let board = [config.prices.file.with_extension("journal"), config.prices.file];
         let tls = config.serve.tls_certificate.into_iter().chain(config.serve.tls_key);
         let (tls, missing): (Vec<_>, _) = tls.partition(|file| self.path().join(file).exists());
-        let (inside, outside): (Vec<_>, _) = board.into_iter().chain(tls).partition(|path| {
-            path.components().all(|name| matches!(name, Component::Normal(_) | Component::CurDir))
-        });
+        let (inside, outside): (Vec<_>, _) =
+            board.into_iter().chain(tls.clone()).partition(|path| {
+                path.components()
+                    .all(|name| matches!(name, Component::Normal(_) | Component::CurDir))
+            });
         self.prepare_backup(to)?;
 
         let mut others = Mirror::new(self.path(), to, inside, Vec::new());
         others.pass()?;
         let indexes = DATABASES.map(|name| format!("state/{name}/index"));
         let left_out = LEFT_OUT.map(|name| format!("state/{name}")).into_iter().chain(indexes);
-        let roots = vec!["config.toml".into(), "state".into()];
+        let roots = vec![CONFIG.into(), "state".into()];
         let mut state = Mirror::new(self.path(), to, roots, left_out.map(PathBuf::from).collect());
         let paused = self.copy_until_unchanged(&mut state)?;
 
         others.sync()?;
         state.sync()?;
+        let lengths = write_manifest(to, state.files().chain(others.files()), &tls)?;
         fs::remove_file(to.join(UNFINISHED_BACKUP))?;
         private_file::sync_directory(to)?;
-        let lengths: Vec<u64> = state.lengths().chain(others.lengths()).collect();
         Ok(BackupSummary {
             files: lengths.len() as u64,
             bytes: lengths.iter().sum(),
@@ -112,4 +121,31 @@ impl DataDir {
         private_file::check_directory(to)?;
         Ok(private_file::replace(&marker, b"")?)
     }
+}
+
+/// Lists the copied `files` in the backup `to`. Returns their lengths, and that of the manifest.
+fn write_manifest<'a>(
+    to: &Path,
+    files: impl Iterator<Item = &'a PathBuf>,
+    tls: &[PathBuf],
+) -> anyhow::Result<Vec<u64>> {
+    let mut listed = BTreeMap::new();
+    let mut lengths = Vec::new();
+    for name in files {
+        let path = to.join(name);
+        let bytes = path.metadata()?.len();
+        let content = if name == CONFIG {
+            ExpectedContent::Text(fs::read(path)?)
+        } else if tls.contains(name) {
+            ExpectedContent::Any
+        } else {
+            ExpectedContent::Bytes(bytes)
+        };
+        listed.insert(name.clone(), content);
+        lengths.push(bytes);
+    }
+    let text = BackupManifest::new(listed).to_text();
+    private_file::replace(&to.join(BACKUP_MANIFEST), text.as_bytes())?;
+    lengths.push(text.len() as u64);
+    Ok(lengths)
 }

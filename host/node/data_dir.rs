@@ -3,6 +3,7 @@
 //!
 //! | path                            | content                                         |
 //! |---------------------------------|-------------------------------------------------|
+//! | `0-backup-manifest`             | a backup's files, until its first use           |
 //! | `config.toml`                   | the settings                                    |
 //! | `price_board.*`                 | the price board                                 |
 //! | `cache/`                        | compiled code, outputs, and temporary files     |
@@ -313,7 +314,7 @@ impl DataDir {
 
     /// Returns an error that names the owner of the directory, if it is another user and not root.
     /// The files of a backup or of a former container often belong to one.
-    fn foreign_directory(&self) -> Option<io::Error> {
+    pub(super) fn foreign_directory(&self) -> Option<io::Error> {
         [self.path.clone(), self.state()]
             .iter()
             .find_map(|path| private_file::check_owner(path).err())

@@ -1,6 +1,7 @@
 //! The files that a used data directory must contain.
 
 use std::io;
+use std::path::PathBuf;
 
 use super::{DataDir, NodeError};
 use crate::config::Config;
@@ -12,19 +13,32 @@ pub const UNFINISHED_BACKUP: &str = "backup.unfinished";
 impl DataDir {
     /// Returns an error for each file that the directory has lost.
     pub(super) fn lost_files(&self) -> Vec<io::Error> {
-        let check = |file| self.check_file(file).err();
-        let unfinished = || io::Error::other("it is an unfinished backup; repeat `node backup`");
-        let unfinished = self.path().join(UNFINISHED_BACKUP).exists().then(unfinished);
-        unfinished.into_iter().chain(RequiredFile::ALL.into_iter().filter_map(check)).collect()
+        let required = RequiredFile::ALL.map(|file| file.check(&self.state(), &self.path_of(file)));
+        [self.check_backup(&[])].into_iter().chain(required).filter_map(Result::err).collect()
     }
 
-    fn check_file(&self, file: RequiredFile) -> io::Result<()> {
-        let path = match file {
+    /// Makes a backup an ordinary data directory, before a command changes any file. Fails unless
+    /// the backup is whole, apart from the files that the command is about to replace or forget.
+    pub(crate) fn adopt_backup(&self, replaced: &[RequiredFile]) -> Result<(), NodeError> {
+        let paths = |file: &RequiredFile| [self.path_of(*file), file.marker(&self.state())];
+        let excused = Vec::from_iter(replaced.iter().flat_map(paths));
+        let adopted = self.check_backup(&excused).and_then(|()| self.retire_manifest());
+        adopted.map_err(|cause| self.unfit(cause))
+    }
+
+    fn check_backup(&self, excused: &[PathBuf]) -> io::Result<()> {
+        if self.path().join(UNFINISHED_BACKUP).exists() {
+            return Err(io::Error::other("it is an unfinished backup; repeat `node backup`"));
+        }
+        self.check_manifest(excused)
+    }
+
+    fn path_of(&self, file: RequiredFile) -> PathBuf {
+        match file {
             RequiredFile::Key => self.keyring().path(),
             RequiredFile::Ledger => self.ledger(),
             RequiredFile::Config => self.config_file(),
-        };
-        file.check(&self.state(), &path)
+        }
     }
 
     pub(crate) fn check_complete(&self) -> Result<(), NodeError> {
@@ -54,7 +68,11 @@ impl DataDir {
         Ok(())
     }
 
-    fn unfit(&self, cause: io::Error) -> NodeError {
+    pub(super) fn unfit(&self, cause: io::Error) -> NodeError {
+        let cause = match cause.kind() {
+            io::ErrorKind::PermissionDenied => self.foreign_directory().unwrap_or(cause),
+            _ => cause,
+        };
         NodeError::Unfit { path: self.path().to_owned(), cause }
     }
 }

@@ -25,7 +25,7 @@ OF_SYSTEMS = {
 }
 # The file by which a node's data directory is recognised, and the entries that belong to the node.
 NODE_KEY = "state/node.key"
-OF_NODES = ("state", "cache", "config.toml", "price_board.bin", "price_board.journal")
+OF_NODES = "state cache config.toml price_board.bin price_board.journal 0-backup-manifest".split()
 # A `.gitignore` there with other bytes is the user's own file: host/base/node_files.rs.
 GIT_IGNORE = b"/.gitignore\n/cache\n/config.toml\n/price_board.*\n/state\n"
 

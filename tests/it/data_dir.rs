@@ -1,5 +1,7 @@
 //! Lost and damaged files of a data directory, `fsck`, and the rules of `backup`.
 
+mod copies;
+
 use std::fs;
 use std::process::Command;
 use std::sync::Arc;

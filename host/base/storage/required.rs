@@ -75,7 +75,7 @@ impl RequiredFile {
         )))
     }
 
-    fn marker(self, state: &Path) -> PathBuf {
+    pub fn marker(self, state: &Path) -> PathBuf {
         state.join("required").join(self.name())
     }
 }

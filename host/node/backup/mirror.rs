@@ -114,11 +114,9 @@ impl<'a> Mirror<'a> {
         private_file::sync_directory(self.to)
     }
 
-    pub fn lengths(&self) -> impl Iterator<Item = u64> {
-        self.copied.values().filter_map(|stamp| match stamp {
-            EntryStamp::Directory => None,
-            EntryStamp::File { bytes, .. } => Some(*bytes),
-        })
+    pub fn files(&self) -> impl Iterator<Item = &PathBuf> {
+        let files = self.copied.iter().filter(|(_, stamp)| **stamp != EntryStamp::Directory);
+        files.map(|(path, _)| path)
     }
 }
 
