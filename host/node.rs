@@ -22,6 +22,7 @@ use compute_market::Market;
 use tokio::sync::watch;
 
 pub use self::data_dir::{DataDir, DirAccess, LockedDataDir, OpenState};
+pub(crate) use self::fsck::StoreFindings;
 pub use self::queues::Queues;
 use crate::base::time::system_clock;
 use crate::batch::BatchRunner;

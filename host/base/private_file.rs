@@ -11,7 +11,9 @@ use std::path::Path;
 
 use tempfile::{NamedTempFile, PersistError};
 
-pub use self::access::{check, check_directory, check_owner, is_not_private, narrow};
+pub use self::access::{
+    check, check_directory, check_owner, is_not_private, judged_as_owner_of, narrow,
+};
 pub use self::tree::{check_below, close, is_not_a_file};
 
 /// Returns the content of a regular file of at most `bytes_max` bytes. The check for privacy uses

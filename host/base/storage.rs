@@ -66,6 +66,14 @@ pub enum StorageError {
         path.display()
     )]
     NoInodes { path: PathBuf, free: u64, reserved: u64 },
+    /// A check has failed to make its temporary copy, so nothing is known about the store.
+    #[error(
+        "cannot check the store `{}`: its copy in `{}` has failed: {cause}; set TMPDIR to a \
+        writable directory with free space",
+        path.display(),
+        std::env::temp_dir().display()
+    )]
+    Unchecked { path: PathBuf, cause: String },
     /// Failure of a write that several callers share.
     #[error(transparent)]
     Shared(Arc<StorageError>),

@@ -85,6 +85,7 @@ impl LocalNode for DataDir {
     }
 
     fn check_config(&self) -> anyhow::Result<Vec<anyhow::Error>> {
+        self.check_readable()?;
         let damage = self.check_logs().into_iter().map(anyhow::Error::msg);
         Ok(self.check_config(&self.config()?).into_iter().chain(damage).collect())
     }

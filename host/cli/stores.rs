@@ -9,7 +9,7 @@ use super::{ExitStatus, print_error, print_notice, print_one};
 use crate::base::time::millis;
 use crate::courier::store::CourierStore;
 use crate::interface::figures::{bytes, counted};
-use crate::node::{DataDir, DirAccess};
+use crate::node::{DataDir, DirAccess, StoreFindings};
 use crate::storage::RequiredFile;
 
 #[derive(clap::Args)]
@@ -81,17 +81,18 @@ pub fn backup(args: &BackupArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatu
         let pruned = "after `node courier prune`, some received files are only in the inbox";
         print_error("warning", &format_args!("{pruned}, which is not copied; back it up too"));
     }
-    let problems = copy.check_stores();
+    let found = copy.check_stores();
     let object = json!({
         "directory": to.to_string(),
         "files": copied.files,
         "bytes": copied.bytes,
         "paused_ms": millis(copied.paused),
-        "problems": problems,
+        "problems": found.problems,
+        "unchecked": found.unchecked,
     });
     let (files, bytes) = (counted(copied.files, "file"), bytes(copied.bytes));
     print_one(args.json, &object, &format!("copied {files} ({bytes}) to `{to}`"))?;
-    Ok(report(&problems))
+    Ok(report(&found))
 }
 
 pub fn fsck(args: &FsckArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
@@ -115,27 +116,38 @@ pub fn fsck(args: &FsckArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
         (repairs, problems) = locked.repair(print_notice)?;
         repairs.iter().for_each(|repair| print_error("note", repair));
     }
-    problems.extend(data_dir.check_stores());
-    problems.sort();
-    problems.dedup();
-    let status = report(&problems);
-    let found = counted(problems.len() as u64, "problem");
-    let line = format!("checked the stores of `{}`: {found}", data_dir.path().display());
-    print_one(args.json, &json!({ "problems": problems, "repairs": repairs }), &line)?;
+    let mut found = data_dir.check_stores();
+    found.problems.extend(problems);
+    found.problems.sort();
+    found.problems.dedup();
+    let status = report(&found);
+    let StoreFindings { problems, unchecked } = found;
+    let mut counts = counted(problems.len() as u64, "problem");
+    if !unchecked.is_empty() {
+        counts += &format!(", and {} not checked", counted(unchecked.len() as u64, "store"));
+    }
+    let line = format!("checked the stores of `{}`: {counts}", data_dir.path().display());
+    let object = json!({ "problems": problems, "repairs": repairs, "unchecked": unchecked });
+    print_one(args.json, &object, &line)?;
     Ok(status)
 }
 
 fn check_used(data_dir: &DataDir) -> anyhow::Result<()> {
     let path = data_dir.path().display();
-    let is_used = data_dir.state().try_exists().with_context(|| format!("cannot read `{path}`"))?;
-    ensure!(
-        is_used || data_dir.has_manifest(),
-        "`{path}` has no `state` of a node; name its directory with --data-dir"
-    );
+    data_dir.check_readable()?;
+    let is_used = data_dir.state().exists() || data_dir.has_manifest();
+    ensure!(is_used, "`{path}` has no `state` of a node; name its directory with --data-dir");
     Ok(())
 }
 
-fn report(problems: &[String]) -> ExitStatus {
-    problems.iter().for_each(|problem| print_error("problem", problem));
-    if problems.is_empty() { ExitStatus::Done } else { ExitStatus::No }
+fn report(found: &StoreFindings) -> ExitStatus {
+    found.problems.iter().for_each(|problem| print_error("problem", problem));
+    found.unchecked.iter().for_each(|reason| print_error("error", reason));
+    if !found.problems.is_empty() {
+        ExitStatus::No
+    } else if !found.unchecked.is_empty() {
+        ExitStatus::Error
+    } else {
+        ExitStatus::Done
+    }
 }

@@ -7,18 +7,27 @@ use std::fmt::Display;
 use compute_agents::Runtimes;
 use compute_market::Market;
 
-use super::{DataDir, LockedDataDir, OpenNotice, Queues, open_prices};
+use super::{DataDir, LockedDataDir, NodeError, OpenNotice, Queues, open_prices};
+use crate::base::private_file::judged_as_owner_of;
 use crate::config::Config;
-use crate::courier::store::CourierStore;
+use crate::courier::store::{CourierStore, CourierStoreError};
 use crate::media::VideoWork;
 use crate::prices;
+use crate::queue::TaskStoreError;
 use crate::runner::ProofStore;
 use crate::split::{SplitWork, tasks};
-use crate::storage::DatabaseFiles;
+use crate::storage::{DatabaseFiles, StorageError, if_exists};
 use crate::tasks::TaskStore;
 
 /// The databases in the state directory.
 pub const DATABASES: [&str; 3] = ["proofs", "accepted/queue", "courier/queue"];
+
+#[derive(Default)]
+pub struct StoreFindings {
+    pub problems: Vec<String>,
+    /// Why stores could not be checked. This is no sign of damage.
+    pub unchecked: Vec<String>,
+}
 
 /// Returns the damaged objects of a store, or an error if it cannot be read to its end.
 type StoreCheck<'a> = &'a dyn Fn() -> anyhow::Result<Vec<String>>;
@@ -26,7 +35,7 @@ type StoreCheck<'a> = &'a dyn Fn() -> anyhow::Result<Vec<String>>;
 impl DataDir {
     /// Returns the lost files, and the damage of the ledger and of the databases' logs.
     pub(crate) fn check_logs(&self) -> Vec<String> {
-        confirmed(&|| {
+        let check = || {
             let databases = DATABASES.map(|name| self.state().join(name));
             // Missing proofs start empty.
             let databases = databases.iter().filter(|it| it.exists() || !it.ends_with("proofs"));
@@ -34,14 +43,21 @@ impl DataDir {
                 texts(databases.filter_map(|it| DatabaseFiles(it).check_log().err()));
             problems.extend(self.check_required());
             Ok(problems)
-        })
+        };
+        confirmed(&check).unwrap_or_else(|error| texts([error]))
+    }
+
+    /// Fails if this user may not read the state, so that no check takes that for damage.
+    pub(crate) fn check_readable(&self) -> Result<(), NodeError> {
+        if_exists(self.state().read_dir()).map(drop).map_err(|cause| self.unfit(cause))
     }
 
     /// Returns these problems too, and each stored file that does not match its digest.
-    pub(crate) fn check_stores(&self) -> Vec<String> {
+    pub(crate) fn check_stores(&self) -> StoreFindings {
         let path = |name| self.state().join(name);
         let config = self.config();
-        let mut problems = texts(config.as_ref().err());
+        let mut found =
+            StoreFindings { problems: texts(config.as_ref().err()), ..Default::default() };
         let config = config.unwrap_or_default();
         let inbox = config.courier.inbox.as_ref().map(|inbox| self.path().join(inbox));
         let checks: [StoreCheck; 9] = [
@@ -56,9 +72,13 @@ impl DataDir {
             &|| Ok(texts(prices::inspect(&self.path().join(&config.prices.file), &config.prices))),
         ];
         for check in checks {
-            problems.extend(confirmed(check));
+            match judged_as_owner_of(&self.state(), || confirmed(check)) {
+                Ok(problems) => found.problems.extend(problems),
+                Err(error) if is_unchecked(&error) => found.unchecked.extend(texts([error])),
+                Err(error) => found.problems.extend(texts([error])),
+            }
         }
-        problems
+        found
     }
 
     fn check_required(&self) -> Vec<String> {
@@ -106,13 +126,22 @@ impl LockedDataDir {
 }
 
 /// Returns the problems that two checks find. A running node can remove a file during one.
-fn confirmed(check: StoreCheck) -> Vec<String> {
+fn confirmed(check: StoreCheck) -> anyhow::Result<Vec<String>> {
     let mut first: Option<HashSet<String>> = check().ok().map(HashSet::from_iter);
     if first.as_ref().is_some_and(HashSet::is_empty) {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let is_repeated = |problem: &String| first.as_mut().is_none_or(|first| first.remove(problem));
-    check().map_or_else(|error| texts([error]), |all| all.into_iter().filter(is_repeated).collect())
+    Ok(check()?.into_iter().filter(is_repeated).collect())
+}
+
+fn is_unchecked(error: &anyhow::Error) -> bool {
+    let cause = match (error.downcast_ref(), error.downcast_ref()) {
+        (Some(TaskStoreError::Storage(cause)), _)
+        | (_, Some(CourierStoreError::Storage(cause))) => Some(cause),
+        _ => error.downcast_ref(),
+    };
+    matches!(cause, Some(StorageError::Unchecked { .. }))
 }
 
 fn texts(problems: impl IntoIterator<Item = impl Display>) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! Lost and damaged files of a data directory, `fsck`, and the rules of `backup`.
 
 mod copies;
+mod false_alarms;
 
 use std::fs;
 use std::process::Command;

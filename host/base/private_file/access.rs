@@ -21,6 +21,7 @@
 //! | the node's user | any of its group       | uses the file                                  |
 //! | any             | any other              | refuses the file, and names a possible remedy  |
 
+use std::cell::Cell;
 use std::fs::{Metadata, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
@@ -44,6 +45,22 @@ const GROUP_READS: u32 = 0o040;
 
 /// Access of the group of any kind.
 const GROUP: u32 = 0o070;
+
+thread_local! {
+    /// The node's user during [`judged_as_owner_of`].
+    static NODE_USER: Cell<Option<u32>> = const { Cell::new(None) };
+}
+
+/// Calls `read`, which changes no file. Meanwhile, this thread takes the owner of `state` for the
+/// node's user, so that root can check the files of a service.
+pub fn judged_as_owner_of<T>(state: &Path, read: impl FnOnce() -> T) -> T {
+    let owner = std::fs::metadata(state).ok().map(|found| found.uid());
+    // Root may also own a volume that it hands over.
+    let former = NODE_USER.replace(owner.filter(|owner| *owner != ROOT));
+    let result = read();
+    NODE_USER.set(former);
+    result
+}
 
 /// Checks that a file is private. An existing file may have been created by somebody else.
 pub fn check(path: &Path) -> io::Result<()> {
@@ -100,7 +117,7 @@ pub fn narrow(path: &Path) -> io::Result<()> {
 }
 
 pub(super) fn user() -> u32 {
-    rustix::process::geteuid().as_raw()
+    NODE_USER.get().unwrap_or_else(|| rustix::process::geteuid().as_raw())
 }
 
 /// Error of a file to which others have access, or that belongs to somebody else.
@@ -135,8 +152,12 @@ pub fn is_not_private(error: &io::Error) -> bool {
 
 pub(super) fn refusal(path: &Path, metadata: &Metadata) -> io::Error {
     let (uid, user, quoted) = (metadata.uid(), user(), shell_word(path));
+    let owns_directory = || directory_of(path).metadata().is_ok_and(|above| above.uid() == uid);
     let change = if uid == user {
         format!("remove the access of others with `chmod -R go= {quoted}`")
+    } else if uid != ROOT && metadata.is_file() && owns_directory() {
+        // The node of that user would not start after the change of one file.
+        format!("run the command as user {uid}, who also owns its directory")
     } else {
         format!(
             "run the command as user {uid}, or change the owner with `chown -R {user} {quoted}`"

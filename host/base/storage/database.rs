@@ -95,22 +95,33 @@ impl Database {
     }
 
     /// Opens a temporary copy for `inspect`, also of a database that is in use. A damaged log is an
-    /// error.
+    /// error, and so is a failure of the copy: [`StorageError::Unchecked`].
     pub fn inspect<T>(
         path: &Path,
         former: FormerLayout,
         inspect: impl FnOnce(&Self) -> T,
     ) -> Result<T, StorageError> {
         DatabaseFiles(path).check_log()?;
-        let (_scratch, copy) = DatabaseFiles(path).copy().map_err(|cause| {
-            of_store(path)(io::Error::other(format!("cannot copy it to `TMPDIR`: {cause}")))
-        })?;
-        let of_original = |message| StorageError::Failed { path: path.to_owned(), message };
-        let database = Self::open(&copy, former).map_err(|error| match error {
-            StorageError::Failed { message, .. } => of_original(message),
-            other => other,
-        })?;
-        database.loss()?.map_or_else(|| Ok(inspect(&database)), |loss| Err(of_original(loss)))
+        let unchecked = |cause| StorageError::Unchecked { path: path.to_owned(), cause };
+        let (scratch, copy) =
+            DatabaseFiles(path).copy().map_err(|cause| unchecked(cause.to_string()))?;
+        // The index of the copy needs space too, and sled can hide the cause of a failed write.
+        let shortage = |error: &StorageError| {
+            let is_full = error.is_no_space() || reserve::shortage(scratch.path()).is_some();
+            is_full.then(|| unchecked(io::Error::from(io::ErrorKind::StorageFull).to_string()))
+        };
+        let damage = |message| StorageError::Failed { path: path.to_owned(), message };
+        let of_original = |error: StorageError| match (shortage(&error), error) {
+            (Some(shortage), _) => shortage,
+            (None, StorageError::Failed { message, .. }) => damage(message),
+            (None, other) => other,
+        };
+        let database = Self::open(&copy, former).map_err(of_original)?;
+        if let Some(loss) = database.loss().map_err(of_original)? {
+            return Err(damage(loss));
+        }
+        let inspected = inspect(&database);
+        database.check().err().and_then(|error| shortage(&error)).map_or(Ok(inspected), Err)
     }
 
     /// Reopens a failed database, so that it reflects what is on disk. The caller makes no change

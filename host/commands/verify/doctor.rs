@@ -10,6 +10,7 @@ use crate::engines::{Engines, parse_engines};
 use crate::{ExitStatus, guest, matrix, print, print_error};
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::digest::Digest;
+use compute_base::private_file::judged_as_owner_of;
 use compute_batch::{Session, warn_of_weak_confinement};
 use compute_interface::figures::counted;
 use compute_interface::table::Heading::{Number, Status, Text};
@@ -47,7 +48,8 @@ struct DataDirReport {
 
 pub fn doctor(args: &DoctorArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let reader = guest::reader(session)?;
-    let DataDirReport { checked, problems } = check_data_dir(&reader, session)?;
+    let DataDirReport { checked, problems } =
+        judged_as_owner_of(&session.state, || check_data_dir(&reader, session))?;
     let engines = &args.engines.0;
     let bar = progress_bar(14 * engines.len() as u64, BAR);
     let diagnosis =
