@@ -90,6 +90,7 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
     /// Lets the content of the old increments that were pruned earlier count as removed.
     fn give_up_inbox(&self, is_chosen: impl Fn(&PublicKey) -> bool) -> anyhow::Result<()> {
         let store = &self.courier.store;
+        store.forget_pruned_whole(&is_chosen, self.before_ms)?;
         let mut folders = store.received_folders()?;
         folders.extend(store.pruned_folders()?.into_iter().map(|(folder, _)| folder));
         for folder in folders.iter().filter(|folder| is_chosen(&folder.carrier)) {
@@ -210,6 +211,8 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
             if let Some((folder, span)) = increment {
                 self.record_content(&folder, span.last, of)?;
                 courier.store.mark_pruned(&folder, span, &of.bundle)?;
+            } else if of.increment.is_none() && !self.arguments.force {
+                courier.store.note_pruned_whole(carrier, of.stored_ms)?;
             }
             courier.quotas.drop_received(&courier.store, carrier, &id)?;
         }

@@ -17,7 +17,7 @@ use crate::proof::Blob;
 use crate::storage::Database;
 use crate::wire::{CourierFileId, ReceiptId};
 
-pub const PRUNED: &str = "pruned";
+const PRUNED: &str = "pruned";
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct ReceivedFolder {

@@ -4,7 +4,6 @@ use std::path::Path;
 
 use super::archive::Archive;
 use super::bundles::{BundleFiles, Health};
-use super::folders::PRUNED;
 use super::pruned::{inbox_losses, relies_on_inbox};
 use super::records::Received;
 use super::{CourierStore, CourierStoreError, FORMER, decode, keys, read_tally, received_in};
@@ -41,11 +40,7 @@ impl CourierStore {
 
     /// Returns whether a node has pruned content that only its inbox has.
     pub fn relies_on_inbox(state: &Path) -> Result<bool, CourierStoreError> {
-        let directory = crate::directory_in(state);
-        if !directory.join(PRUNED).exists() {
-            return Ok(false);
-        }
-        Database::inspect(&directory.join("queue"), FORMER, relies_on_inbox)?
+        Database::inspect(&crate::directory_in(state).join("queue"), FORMER, relies_on_inbox)?
     }
 
     /// Does what `courier fsck` does, and returns its repairs and its losses.

@@ -28,6 +28,7 @@
 //! | `U` hash, increment      | a pruned increment whose content the inbox does not hold       |
 //! | `v` carrier, file        | `PrunedFolder`: a folder that relies on the inbox              |
 //! | `V`                      | `InboxMark`                                                    |
+//! | `W` carrier              | arrival of the newest whole bundle that only the inbox has     |
 //! | `d` carrier, id          | `InboxConflicts`: of a stored bundle                           |
 //! | `D`                      | the number of all conflicts                                    |
 //! | `z`                      | present if `g`, `h` and `w` are complete                       |
@@ -64,6 +65,7 @@ pub const INCREMENT: u8 = b'u';
 pub const REMOVED: u8 = b'U';
 pub const PRUNED_FOLDER: u8 = b'v';
 pub const INBOX_MARK: &[u8] = b"V";
+pub const PRUNED_WHOLE: u8 = b'W';
 pub const CONFLICTS: u8 = b'd';
 pub const CONFLICT_COUNT: &[u8] = b"D";
 pub const INDEXED: &[u8] = b"z";
@@ -234,6 +236,10 @@ pub fn removed(increment: &[u8]) -> Vec<u8> {
 
 pub fn pruned_folder(carrier: &PublicKey, folder: &CourierFileId) -> Vec<u8> {
     key(PRUNED_FOLDER, &[carrier.as_bytes(), folder.as_bytes()])
+}
+
+pub fn pruned_whole(carrier: &PublicKey) -> Vec<u8> {
+    key(PRUNED_WHOLE, &[carrier.as_bytes()])
 }
 
 pub fn conflicts(carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {

@@ -19,7 +19,7 @@ use super::records::Received;
 use super::{CourierStore, CourierStoreError, decode, keys, read};
 use crate::base::private_file;
 use crate::file_tree::PinnedDirectory;
-use crate::key::KeyName;
+use crate::key::{KeyName, PublicKey};
 use crate::storage::{Database, if_exists};
 
 /// Limit on the recorded path of the inbox, which must fit a record.
@@ -161,6 +161,42 @@ impl CourierStore {
         Ok(folders)
     }
 
+    /// Records that only the inbox has a bundle which has arrived at `stored_ms`, and was no
+    /// increment.
+    pub(crate) fn note_pruned_whole(
+        &self,
+        carrier: &PublicKey,
+        stored_ms: u64,
+    ) -> Result<(), CourierStoreError> {
+        let key = keys::pruned_whole(carrier);
+        self.change(|change| {
+            if change.get::<u64>(&key)?.is_none_or(|newest_ms| newest_ms < stored_ms) {
+                change.put(key, &stored_ms);
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes that record of each chosen carrier, unless it is of a bundle after `before_ms`.
+    pub(crate) fn forget_pruned_whole(
+        &self,
+        is_chosen: impl Fn(&PublicKey) -> bool,
+        before_ms: u64,
+    ) -> Result<(), CourierStoreError> {
+        self.change(|change| {
+            for pair in self.database.prefixed(&[keys::PRUNED_WHOLE]) {
+                let (key, value) = pair?;
+                let carrier = key.last_chunk().copied().map(PublicKey::from_stored_bytes);
+                if carrier.is_some_and(|it| is_chosen(&it))
+                    && decode::<u64>(&self.database, &value)? <= before_ms
+                {
+                    change.remove(key.to_vec());
+                }
+            }
+            Ok(())
+        })
+    }
+
     /// Adds the losses of the inbox to a report. `inbox` is its path, if that is known.
     pub(crate) fn check_inbox(
         &self,
@@ -195,7 +231,7 @@ pub(super) fn relies_on_inbox(database: &Database) -> Result<bool, CourierStoreE
             return Ok(true);
         }
     }
-    Ok(false)
+    Ok(database.any_but(&[keys::PRUNED_WHOLE], &[])?)
 }
 
 /// Returns the losses that no increment has repaired, and those that the next start will find.

@@ -47,6 +47,7 @@ fn commands_work_at_the_top_of_a_volume() {
         "run copy.wat in/a --root tree --out rooted",
         "proof pack rooted in --module copy.wat --root tree --out all.zip",
         "courier send in",
+        "courier send in --incremental",
     ] {
         succeeds(&here, line);
     }

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::{Context as _, anyhow, bail};
 use compute_folders::{FolderCatalog, FolderScan, IncrementPacker, ScanNote, SentFolder};
 use compute_interface::client::{BlockingClient, runtime};
+use compute_interface::exclude::{UNREADABLE_REMEDY, is_system_file};
 use compute_interface::terminal::{ExitStatus, print_error};
-use compute_layout::paths::is_of_system;
 
 use super::{SendSession, opened, send_to_own_node};
 use crate::SendError;
@@ -89,7 +89,7 @@ impl SendSession<'_> {
         let name = name.file_name();
         let packer = IncrementPacker::new(name, catalog, sent, bytes_max, &node.cache, submit)?;
         let excludes = &|path: &Path, is_folder| {
-            path.file_name().is_some_and(is_of_system) || patterns.excludes(path, is_folder)
+            is_system_file(&root.join(path)) || patterns.excludes(path, is_folder)
         };
         let on_note = &mut |path: &Path, note| tally.add(source.path.join(path), note);
         FolderScan { root, excludes, deletes, nodes, is_interrupted, packer, on_note }.run()?;
@@ -158,8 +158,7 @@ impl ScanTally {
                 self.unsent += 1;
                 // Each other cause names its own remedy.
                 let errno = error.downcast_ref().and_then(io::Error::raw_os_error);
-                let remedy =
-                    errno.map_or("", |_| "; make it readable, or leave it out with --exclude");
+                let remedy = errno.map_or_else(String::new, |_| format!("; {UNREADABLE_REMEDY}"));
                 let path = path.display();
                 print_error("error", &format_args!("`{path}` is not sent: {error:#}{remedy}"));
             }

@@ -84,3 +84,17 @@ fn a_stopped_node_checks_the_inbox_that_its_config_names() {
     assert_eq!(checks(), [0, 0]);
     assert_eq!(bob.here.run("backup later").stderr, "");
 }
+
+#[test]
+fn a_backup_also_warns_of_a_pruned_file_that_was_sent_whole() {
+    let pair = FolderPair::new("");
+    pair.write("a", "1");
+    pair.alice.succeeds("send field/a");
+    pair.alice.succeeds("flush");
+    let prunes = [("1h", false), ("0s", true), ("1h --force", true), ("0s --force", false)];
+    for (copy, (options, warns)) in prunes.into_iter().enumerate() {
+        pair.bob.succeeds(&format!("prune --older-than {options}"));
+        let backup = pair.bob.here.run(&format!("backup {copy}"));
+        assert_eq!(backup.stderr.contains("only in the inbox"), warns, "{options}");
+    }
+}
