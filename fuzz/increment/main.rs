@@ -52,7 +52,7 @@ fn merge(increment: &[u8]) -> anyhow::Result<()> {
     anyhow::ensure!(manifest.expanded_bytes() <= EXPANDED_BYTES_MAX);
     let mut history = FolderHistory::new([(manifest.head.span.last, file)]);
     drop(history.check(manifest.head.span.last));
-    drop(history.with_only_copies(&Default::default(), false));
+    drop(history.retention(&Default::default(), false));
 
     let create = |name| PinnedDirectory::create_all(&root.join(name)).unwrap();
     let [above, staging, _] = ["peer", "staging", "kept"].map(create);

@@ -4,10 +4,10 @@
 
 mod inbox;
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 
 use anyhow::Context as _;
-use compute_folders::{IncrementContent, link_digest};
+use compute_folders::{FolderRetention, IncrementContent, link_digest};
 use tar::EntryType;
 
 use super::args::PruneArguments;
@@ -34,8 +34,8 @@ struct Pruning<'a, F> {
     has_advanced: bool,
     /// The digests of the files that stay in the inbox.
     copies: HashSet<Digest>,
-    /// The increments that have the only copy of a file, or content that waits for the inbox.
-    needed: HashMap<ReceivedFolder, BTreeSet<u64>>,
+    /// What must stay of each folder, given these copies.
+    retained: HashMap<ReceivedFolder, FolderRetention>,
     totals: PruneTotals,
     reply: F,
 }
@@ -65,7 +65,7 @@ pub fn prune(
         },
         arguments,
         copies: HashSet::new(),
-        needed: HashMap::new(),
+        retained: HashMap::new(),
         reply,
     };
     if pruning.arguments.force && !pruning.arguments.dry_run {
@@ -75,7 +75,7 @@ pub fn prune(
     for peer in peers.list().iter().filter(|peer| is_chosen(&peer.public_key)) {
         if let Some(inbox) = courier.inbox_path() {
             let context = || format!("cannot prune `{}` in `{}`", peer.name, inbox.display());
-            pruning.prune_inbox(inbox, peer.name.as_str()).with_context(context)?;
+            pruning.prune_inbox(inbox, peer).with_context(context)?;
             pruning.prune_versions(inbox, peer).with_context(context)?;
         }
         pruning.prune_store(|carrier| *carrier == peer.public_key)?;
@@ -146,38 +146,40 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         else {
             return Ok(force || self.has_copies_of_whole(received).unwrap_or(false));
         };
-        Ok(span.is_empty() || !self.is_needed(folder, span.last)?)
+        Ok(span.is_empty() || !self.retention(folder)?.needed.contains(&span.last))
     }
 
-    fn is_needed(&mut self, folder: ReceivedFolder, id: u64) -> anyhow::Result<bool> {
-        if !self.needed.contains_key(&folder) {
-            let needed = self.courier.with_folder(folder, None, |held| {
+    fn retention(&mut self, folder: ReceivedFolder) -> anyhow::Result<&FolderRetention> {
+        if !self.retained.contains_key(&folder) {
+            let retention = self.courier.with_folder(folder, None, |held| {
                 held.reload()?;
                 if let Some(marked) = &self.marked {
                     marked.attach(held)?;
                 }
                 held.check()?;
-                Ok(self.needed_in(held))
+                Ok(self.retention_of(held))
             })?;
-            let needed = needed.context("cannot read an increment; use `node courier fsck`")?;
-            self.needed.insert(folder, needed);
+            let retention =
+                retention.context("cannot read an increment; use `node courier fsck`")?;
+            self.retained.insert(folder, retention);
         }
-        Ok(self.needed[&folder].contains(&id))
+        Ok(&self.retained[&folder])
     }
 
-    fn needed_in(&self, held: &HeldFolder<'_>) -> anyhow::Result<BTreeSet<u64>> {
+    /// The content that waits for the inbox is needed too.
+    fn retention_of(&self, held: &HeldFolder<'_>) -> anyhow::Result<FolderRetention> {
         let PruneArguments { force, versions, .. } = self.arguments;
         let FolderRecords { increments, history, waiting, .. } = &*held.records;
-        let mut needed = match force {
-            true => BTreeSet::new(),
-            false => history.with_only_copies(&self.copies, !versions)?,
+        let mut retention = match force {
+            true => FolderRetention::default(),
+            false => history.retention(&self.copies, !versions)?,
         };
         for id in waiting.keys() {
             if !force || !self.is_old(&held.folder, &increments[id])? {
-                needed.extend(history.manifest(*id)?.sources());
+                retention.needed.extend(history.manifest(*id)?.sources());
             }
         }
-        Ok(needed)
+        Ok(retention)
     }
 
     fn has_copies_of_whole(&self, received: &Received) -> anyhow::Result<bool> {

@@ -103,8 +103,18 @@ pub fn walk(
     path: &Path,
     visit: &mut impl FnMut(&Path, &Metadata) -> io::Result<()>,
 ) -> io::Result<()> {
+    walk_named(path, Path::new(""), &mut |path, _, metadata| visit(path, metadata))
+}
+
+/// Walks as [`walk`] does. An entry's path is valid only during its visit, so `visit` also gets its
+/// names below `path`, after `name`.
+pub fn walk_named(
+    path: &Path,
+    name: &Path,
+    visit: &mut impl FnMut(&Path, &Path, &Metadata) -> io::Result<()>,
+) -> io::Result<()> {
     let Some(metadata) = if_exists(fs::symlink_metadata(path))? else { return Ok(()) };
-    visit(path, &metadata)?;
+    visit(path, name, &metadata)?;
     if !metadata.is_dir() {
         return Ok(());
     }
@@ -113,7 +123,11 @@ pub fn walk(
         Err(Errno::NOENT | Errno::NOTDIR) => return Ok(()),
         opened => PinnedDirectory(opened?.into()),
     };
-    fs::read_dir(directory.join(""))?.try_for_each(|entry| walk(&entry?.path(), visit))
+    for entry in fs::read_dir(directory.join(""))? {
+        let entry = entry?;
+        walk_named(&entry.path(), &name.join(entry.file_name()), visit)?;
+    }
+    Ok(())
 }
 
 /// Result of comparing two files or folders.

@@ -1,7 +1,7 @@
 //! `FolderHistory`: the increments of one folder from one peer. An entry can refer to no other
 //! content. That of a pruned increment is read from the inbox.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -106,6 +106,10 @@ impl FolderHistory {
 
     pub fn has_pruned(&self) -> bool {
         !self.pruned.is_empty()
+    }
+
+    pub(crate) fn is_stored(&self, id: u64) -> bool {
+        self.files.contains_key(&id) && !self.is_pruned(id)
     }
 
     pub(crate) fn is_pruned(&self, id: u64) -> bool {
@@ -298,41 +302,6 @@ impl FolderHistory {
             }
         }
         self.index = Some(index);
-    }
-
-    /// Returns the increments with the only copy of a file, if `copies` exist elsewhere. Without
-    /// `keeps_versions`, a version that a later one continues is no file of its own.
-    pub fn with_only_copies(
-        &self,
-        copies: &HashSet<Digest>,
-        keeps_versions: bool,
-    ) -> io::Result<BTreeSet<u64>> {
-        let (mut needed, mut continued) = (BTreeSet::new(), HashSet::new());
-        let is_stored = |id| self.files.contains_key(&id) && !self.is_pruned(id);
-        // The predecessor of the last increment, if the rest of its scan is here.
-        let mut followed = None;
-        for &id in self.files.keys().rev() {
-            let IncrementManifest { head, entries } = self.manifest(id)?;
-            // The rest of a scan may give a former version another name, as that of a rotated log.
-            let has_ended = head.ends_scan || followed == Some(id);
-            if has_ended {
-                followed = head.span.first.checked_sub(1);
-            } else {
-                needed.insert(id);
-            }
-            for entry in entries {
-                let Some(digest) = entry.item().and_then(FolderItem::digest) else { continue };
-                if !continued.remove(&(entry.path.clone(), digest)) && !copies.contains(&digest) {
-                    needed.extend(entry.sources().chain([id]));
-                    if !entry.sources().all(is_stored) {
-                        continue;
-                    }
-                }
-                let former = entry.former.filter(|_| has_ended && !keeps_versions);
-                continued.extend(former.map(|former| (entry.path, former.digest)));
-            }
-        }
-        Ok(needed)
     }
 }
 

@@ -30,6 +30,7 @@ mod merged;
 mod copies;
 mod history;
 mod versions;
+mod retention;
 mod merge;
 mod late;
 mod restore;
@@ -47,6 +48,7 @@ pub use self::merged::{INDEX_BYTES_MAX, MergedEntries};
 pub use self::packer::IncrementPacker;
 pub use self::report::{FolderReport, SentFolder};
 pub use self::restore::restore;
+pub use self::retention::FolderRetention;
 pub use self::scan::{FolderScan, ScanNote};
 pub use self::span::IncrementSpan;
 

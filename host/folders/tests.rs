@@ -174,8 +174,8 @@ fn a_part_of_the_content_is_needed_until_it_has_a_copy() {
     let (_root, mut history) = increment(&[entry("a", item, &[part])]);
     assert_eq!(history.check(ID).unwrap(), IncrementState::Complete);
     assert_eq!(history.manifest(ID).unwrap().sources(), [ID].into());
-    assert_eq!(history.with_only_copies(&[].into(), false).unwrap(), [ID].into());
-    assert_eq!(history.with_only_copies(&[digest].into(), false).unwrap(), [].into());
+    assert_eq!(history.retention(&[].into(), false).unwrap().needed, [ID].into());
+    assert_eq!(history.retention(&[digest].into(), false).unwrap().needed, [].into());
 }
 
 #[test]

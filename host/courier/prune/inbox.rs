@@ -2,6 +2,7 @@
 //! and `.versions`.
 
 use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -11,25 +12,28 @@ use compute_folders::{KEPT, VERSIONS, digest_at};
 use super::Pruning;
 use crate::Peer;
 use crate::args::PruneArguments;
+use crate::digest::Digest;
 use crate::events::CourierEvent;
-use crate::file_tree::walk;
+use crate::file_tree::{walk, walk_named};
 use crate::inbox::kept_prefix;
 use crate::storage::{entries, if_exists};
 use crate::store::ReceivedFolder;
 use crate::wire::{BundleName, CourierFileId};
 
 impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
-    pub(super) fn prune_inbox(&mut self, inbox: &Path, peer: &str) -> anyhow::Result<()> {
-        self.add_copies(&inbox.join(peer))?;
-        let all = inbox.join(KEPT).join(peer);
+    pub(super) fn prune_inbox(&mut self, inbox: &Path, peer: &Peer) -> anyhow::Result<()> {
+        self.add_copies(&inbox.join(peer.name.as_str()))?;
+        let all = inbox.join(KEPT).join(peer.name.as_str());
         let kept: io::Result<BTreeSet<PathBuf>> = entries(&all)?.map(|it| Ok(it?.path())).collect();
         let old = all.join(kept_prefix(0))..all.join(kept_prefix(self.before_ms + 1));
         for directory in kept?.into_iter().rev() {
             match old.contains(&directory) {
-                true => self.prune_kept(directory)?,
+                true => self.prune_kept(&directory, peer)?,
                 false => self.add_copies(&directory)?,
             }
         }
+        // The kept files that stay are copies too.
+        self.retained.clear();
         Ok(())
     }
 
@@ -45,14 +49,14 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         })
     }
 
-    fn prune_kept(&mut self, directory: PathBuf) -> io::Result<()> {
+    fn prune_kept(&mut self, directory: &Path, peer: &Peer) -> io::Result<()> {
         let PruneArguments { force, dry_run, .. } = self.arguments;
         let (mut files, mut bytes, mut has_only_copies) = (0, 0, false);
-        walk(&directory, &mut |path, metadata| {
+        walk_named(directory, Path::new(""), &mut |path, name, metadata| {
             if metadata.is_dir() {
                 return Ok(());
             }
-            if !force && digest_at(path).is_none_or(|digest| self.copies.insert(digest)) {
+            if !force && self.stays(name, digest_at(path), peer).map_err(io::Error::other)? {
                 has_only_copies = true;
                 self.totals.only_copy_bytes += metadata.len();
                 return Ok(());
@@ -62,20 +66,31 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
             if dry_run { Ok(()) } else { fs::remove_file(path) }
         })?;
         if !has_only_copies && !dry_run {
-            if_exists(fs::remove_dir_all(&directory))?;
+            if_exists(fs::remove_dir_all(directory))?;
         }
-        self.note_files(&directory, files, bytes);
+        self.note_files(directory, files, bytes);
         Ok(())
+    }
+
+    /// Returns whether a kept file is an only copy, and then counts it among the copies. A former
+    /// version is kept whole if its successor has arrived out of order, for example.
+    fn stays(&mut self, name: &Path, digest: Option<Digest>, peer: &Peer) -> anyhow::Result<bool> {
+        let Some(digest) = digest else { return Ok(true) };
+        let mut names = name.iter();
+        if self.arguments.versions
+            && let Some(folder) = names.next().and_then(|name| folder_named(name, peer))
+            && self.retention(folder)?.is_former_version(names.as_path(), digest)
+        {
+            return Ok(false);
+        }
+        Ok(self.copies.insert(digest))
     }
 
     /// Removes the parts of former versions by the rule that would remove their increment.
     pub(super) fn prune_versions(&mut self, inbox: &Path, peer: &Peer) -> anyhow::Result<()> {
         for of_folder in entries(&inbox.join(VERSIONS).join(peer.name.as_str()))? {
             let of_folder = of_folder?;
-            let name = format!("{}/", of_folder.file_name().to_string_lossy());
-            let Ok(name) = name.parse::<BundleName>() else { continue };
-            let file = CourierFileId::of_name(&name);
-            let folder = ReceivedFolder { carrier: peer.public_key, file };
+            let Some(folder) = folder_named(&of_folder.file_name(), peer) else { continue };
             for parts in entries(&of_folder.path())? {
                 let parts = parts?;
                 let Some(id) = parts.file_name().to_str().and_then(|id| id.parse().ok()) else {
@@ -83,7 +98,7 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
                 };
                 let is_needed = match self.courier.store.increment(&folder, id)? {
                     Some(increment) if !self.is_old(&folder, &increment)? => continue,
-                    Some(_) => self.is_needed(folder, id)?,
+                    Some(_) => self.retention(folder)?.needed.contains(&id),
                     None => !self.arguments.versions && !self.arguments.force,
                 };
                 let (files, bytes) = size_of_files(&parts.path())?;
@@ -108,6 +123,11 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
             (self.reply)(CourierEvent::PrunedFiles { path, files, bytes });
         }
     }
+}
+
+fn folder_named(name: &OsStr, peer: &Peer) -> Option<ReceivedFolder> {
+    let name: BundleName = format!("{}/", name.to_str()?).parse().ok()?;
+    Some(ReceivedFolder { carrier: peer.public_key, file: CourierFileId::of_name(&name) })
 }
 
 /// Returns the number and the bytes of the files below a directory.

@@ -97,3 +97,28 @@ async fn a_delivery_reads_no_earlier_increment() {
     }
     assert!(opened[12..].iter().all(|bytes| *bytes < opened[11]), "{opened:?}");
 }
+
+/// A merge during a `prune` keeps whole versions, as one of 0.6.0 did after it.
+#[tokio::test]
+async fn a_kept_file_is_pruned_only_if_it_is_a_former_version() {
+    let mut model = FolderModel::new(1);
+    let mut contents = || (0..9_000).map(|_| model.random.below(256) as u8).collect::<Vec<_>>();
+    let [mut changed, photo, other_photo] = [(); 3].map(|()| contents());
+    let office = model.nodes[1].clone();
+    for photo in [&photo, &other_photo] {
+        changed[0] ^= 1;
+        for (name, content) in [("changed", &changed), ("edited", &changed), ("photo", photo)] {
+            fs::write(model.path("field").join(name), content).unwrap();
+        }
+        std::mem::forget(office.inbox.as_ref().unwrap().pruning.try_write());
+        assert!(model.exchange().await);
+        fs::write(model.path(COPY).join("edited"), "mine").unwrap();
+    }
+    drop(office);
+    model.restart(|_| ());
+    let kept = || files_in(&model.path("office/in/.kept")).into_values().collect::<BTreeSet<_>>();
+    model.prune(ALL);
+    assert_eq!(kept().len(), 3);
+    model.prune(PruneArguments { versions: true, ..ALL });
+    assert!(kept() == [b"mine".to_vec(), photo].into());
+}
