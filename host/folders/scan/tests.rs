@@ -168,14 +168,16 @@ fn random_edits_cost_about_their_own_length() {
 #[test]
 fn pages_in_place_need_no_index() {
     let mut noise = SeededNoise(1);
-    let mut sender = TestSender { indexed_chunks_max: 1, ..TestSender::new() };
+    let mut sender = TestSender { indexed_chunks_max: 2, ..TestSender::new() };
     let mut file = noise.bytes(2 * MIB);
     sender.send(&file);
-    for page in (3..500).step_by(25) {
+    for page in (15..500).step_by(25) {
         noise.overwrite(&mut file, page * PAGE..(page + 1) * PAGE);
     }
+    // The index has a chunk of the middle, which then suggests a wrong shift.
+    file.copy_within(MIB - MIB / 16..MIB + MIB / 16, MIB / 8);
     let bytes = sender.send(&file);
-    assert!(bytes < 20 * (PAGE + MARGIN_BYTES), "{bytes}");
+    assert!(bytes < 20 * (PAGE + MARGIN_BYTES) + MIB / 8, "{bytes}");
 }
 
 #[test]
