@@ -11,6 +11,7 @@ TASKS = [
     ("search eight pairs of guests for a difference (limit: 60 s)", "search", ".*, CPU time to the finding"),
     ("send a growing folder for 14 days: bytes", "delivery", ".*: on the wire"),
     ("its CPU time", "delivery", ".*: CPU time"),
+    ("send scattered changes of a database or disk image: bytes", "delivery", "scattered changes .*"),
     ("resize an 11-megapixel photo", "images", "one photo"),
     ("convert 3 s of 360p video to WebM", "video", ".* to webm, CPU time"),
     ("its size at equal quality (PSNR)", "video", ".* to webm, size .*"),

@@ -1,9 +1,16 @@
 """`courier send --incremental` and `flush` of a folder that grows for 14 days: photos, small tables,
 a log and a database, 17 MB at scale 1. The link cuts each connection after 1 MB times the scale.
 CPU time is that of both sides. The slow link has 128 kbit/s, and one run.
+
+Scattered changes are 100 rows with random keys in an SQLite database of 25 MB, and 100 replaced
+files of 2,000 in an ext4 image of 256 MiB. The daily `prune` has `--older-than 0s --versions`. The
+catalog is that of eight files of 25 MB, after 14 days with 100 changed pages each. A backlog
+arrives in one `flush`, and each of its increments has a new file and one more line of a log.
 """
 
+import os
 import random
+import shutil
 import socket
 import sqlite3
 import subprocess
@@ -17,7 +24,7 @@ from pathlib import Path
 from statistics import median
 
 from harness import wait_until
-from measuring import Bench, Row, cpu_ms_of_children, timed
+from measuring import Bench, Row, cpu_ms_of_children, cpu_ms_of_servers, timed
 
 FIGURES = [
     ("on the wire", "MB", 1.05),
@@ -76,6 +83,10 @@ def succeeds(*command: object) -> bool:
 
 def output(*command: object) -> str:
     return subprocess.run(list(map(str, command)), capture_output=True, text=True, check=True).stdout.strip()
+
+
+def disk_megabytes(directory: Path) -> float:
+    return sum(path.lstat().st_blocks for path in directory.rglob("*")) * 512 / 1e6
 
 
 @contextmanager
@@ -153,7 +164,7 @@ def two_weeks(bench: Bench, tool: Tool, scale: int) -> list[float]:
         for day in range(14):
             add_day(field, day, scale)
             wire += kilobytes() / 1e3
-        disk = sum(path.lstat().st_blocks for path in (work / "office").rglob("*")) * 512 / 1e6
+        disk = disk_megabytes(work / "office")
         with (field / "station.log").open("a") as log:
             log.write("x\n")
         line = kilobytes()
@@ -175,6 +186,114 @@ def slow_seconds(bench: Bench, tool: Tool) -> float:
         return time.monotonic() - began
 
 
+def database(bench: Bench, work: Path) -> Iterator[None]:
+    """Yields after writing the first version of a file in `work/field`, and after changing it."""
+    chance = random.Random(1)
+    for count in bench.count(100_000, quick=10_000), 100:
+        with closing(sqlite3.connect(work / "field/samples.db")) as samples, samples:
+            samples.execute("create table if not exists samples(id primary key, value)")
+            values = [(chance.randbytes(16).hex(), chance.randbytes(80).hex()) for _ in range(count)]
+            samples.executemany("insert into samples values(?, ?)", values)
+        yield
+
+
+def disk_image(bench: Bench, work: Path) -> Iterator[None]:
+    """Yields like `database`."""
+    chance, image, count = random.Random(1), work / "field/disk.img", bench.count(2_000, quick=200)
+    mkfs, debugfs = (shutil.which(name, path="/usr/sbin:/sbin") or name for name in ("mkfs.ext4", "debugfs"))
+    for number in range(count):
+        (work / f"tree/{number % 50}").mkdir(parents=True, exist_ok=True)
+        (work / f"tree/{number % 50}/{number}").write_bytes(chance.randbytes(chance.randrange(100_000)))
+    output(mkfs, "-b", 4096, "-d", work / "tree", image, f"{bench.count(256, quick=32)}M")
+    yield
+    commands = []
+    for number in chance.sample(range(count), 100):
+        (work / f"new-{number}").write_bytes(chance.randbytes(4_000))
+        commands += [f"cd /{number % 50}", f"rm {number}", f"write {work}/new-{number} {number}"]
+    (work / "commands").write_text("\n".join(commands))
+    output(debugfs, "-w", "-f", work / "commands", image)
+    yield
+
+
+def scattered_kilobytes(bench: Bench, tool: Tool, versions: Callable[[Bench, Path], Iterator[None]]) -> float:
+    work, link = bench.directory(), Link()
+    (field := work / "field").mkdir()
+    with tool(bench, work, link) as send:
+        for day, _ in enumerate(versions(bench, work)):
+            # rsync skips a file of the same length and second.
+            os.utime(next(field.iterdir()), (day, day))
+            link.bytes = 0
+            send([field])
+    timed("diff", "-rq", field, work / "office/in/laptop/field")
+    return link.bytes / 1e3
+
+
+def scattered_rows(bench: Bench) -> Iterator[Row]:
+    for case, versions in ("an SQLite database", database), ("a disk image", disk_image):
+        ours, theirs = (scattered_kilobytes(bench, tool, versions) for tool in (courier, rsync))
+        yield Row(f"scattered changes in {case}", "kB", ours, theirs, "rsync", ratio_max=2)
+
+
+def pruning_rows(bench: Bench) -> Iterator[Row]:
+    scale, wire = bench.count(10), []
+    for daily in ["list"], ["prune", "--older-than=0s", "--versions"]:
+        work, link = bench.directory(), Link()
+        with courier(bench, work, link) as send:
+            for day in range(14):
+                add_day(work / "field", day, scale)
+                send([work / "field"])
+                output(bench.program, f"--data-dir={work}/office/data", "courier", *daily)
+        timed("diff", "-rq", work / "field", work / "office/in/laptop/field")
+        wire.append(link.bytes / 1e6)
+    yield Row(f"scale {scale} with a daily `prune`: bytes", "MB", wire[1], wire[0], "without it", ratio_max=1.05)
+    disk, folder = disk_megabytes(work / "office"), disk_megabytes(work / "field")
+    yield Row("then the receiver's store and inbox", "MB", disk, folder, "the folder", ratio_max=1.2)
+
+
+def catalog_rows(bench: Bench) -> Iterator[Row]:
+    work, chance, pages = bench.directory(), random.Random(1), bench.count(6_100, quick=300)
+    (field := work / "field").mkdir()
+    files = [field / str(number) for number in range(8)]
+    for file in files:
+        file.write_bytes(chance.randbytes(4096 * pages))
+    with courier(bench, work, Link()) as send:
+        send([field])
+        for _ in range(bench.count(14)):
+            for _ in range(100):
+                with chance.choice(files).open("r+b") as changed:
+                    os.pwrite(changed.fileno(), chance.randbytes(4096), 4096 * chance.randrange(pages))
+            send([field])
+    catalog, folder = disk_megabytes(work / "laptop/state/courier/catalogs-v1"), disk_megabytes(field)
+    # A printed ratio is too coarse for an aim of 0.01.
+    aim = round(folder / 100, 1)
+    yield Row("the sender's catalog of large files", "MB", catalog, folder, "the folder", ours_max=aim)
+
+
+def backlog_ms(bench: Bench, count: int) -> float:
+    """Returns the receiver's CPU time for each increment."""
+    work = bench.directory()
+    laptop = [bench.program, f"--data-dir={work}/laptop", "courier"]
+    (field := work / "field").mkdir()
+    with courier(bench, work, Link()):
+        for number in range(count):
+            (field / f"{number}.csv").write_text(f"{number}\n")
+            with (field / "station.log").open("a") as log:
+                log.write(f"reading {number}\n")
+            output(*laptop, "send", "--incremental", field)
+        began = cpu_ms_of_servers()
+        output(*laptop, "flush", "--retry-for=10m")
+        cpu_ms = cpu_ms_of_servers() - began
+    timed("diff", "-rq", field, work / "office/in/laptop/field")
+    return cpu_ms / count
+
+
+def backlog_rows(bench: Bench) -> Iterator[Row]:
+    short = bench.count(90, quick=9)
+    ours, theirs = bench.medians(3, lambda: backlog_ms(bench, 10 * short), lambda: backlog_ms(bench, short))
+    case = f"the receiver's CPU time for each of {10 * short} increments"
+    yield Row(case, "ms", ours, theirs, f"a backlog of {short}", ratio_max=1.5)
+
+
 def rows(bench: Bench) -> Iterator[Row]:
     tools: list[Tool] = [courier, rsync]
     bench.peer_builds.add(f"Debian's rsync {output('rsync', '--version').split()[2]}, with `-az --partial`")
@@ -184,6 +303,8 @@ def rows(bench: Bench) -> Iterator[Row]:
             ours, theirs = (median(it[side][index] for it in rounds) for side in (0, 1))
             ratio_max = None if (unit, scale) == ("ms", 1) else aim
             yield Row(f"scale {scale}: {case}", unit, ours, theirs, "rsync", ratio_max=ratio_max)
+    for part in scattered_rows, pruning_rows, catalog_rows, backlog_rows:
+        yield from part(bench)
     # Both mostly wait, each for its own link.
     with ThreadPoolExecutor() as pool:
         ours, theirs = pool.map(lambda tool: slow_seconds(bench, tool), tools)
