@@ -8,13 +8,9 @@ use std::collections::HashMap;
 use std::io;
 
 use crate::catalog::ContentRecord;
-use crate::chunk_list::{ChunkKey, ChunkLists, ListPlace, ListReader, ListedChunk};
+use crate::chunk_list::{ChunkKey, ChunkListReader, ChunkLists, ListPlace, ListedChunk};
 use crate::digest::Digest;
 use crate::extents::ExtentMap;
-
-/// Limit on the chunks of an index, which then has 2 MiB. That is all chunks of 250 MB. In a file
-/// of 10 GB, an insertion costs the 40 chunks up to the next one in the index.
-pub const INDEXED_CHUNKS_MAX: usize = 50_000;
 
 pub struct BaseFile {
     pub extents: ExtentMap,
@@ -24,8 +20,8 @@ pub struct BaseFile {
 }
 
 struct ListCursors {
-    in_place: ListReader,
-    moved: ListReader,
+    in_place: ChunkListReader,
+    moved: ChunkListReader,
     /// The offset of the moved chunks in the base, minus that in the new file.
     shift: i64,
 }
@@ -83,7 +79,7 @@ impl BaseFile {
 
 /// Returns the offset of the first chunk from `offset` on, if it has this key. A chunk that begins
 /// later counts, because a write into a run of zeros moves the boundaries in the rest of the run.
-fn predict(list: &mut ListReader, key: &ChunkKey, offset: u64) -> io::Result<Option<u64>> {
+fn predict(list: &mut ChunkListReader, key: &ChunkKey, offset: u64) -> io::Result<Option<u64>> {
     loop {
         let place = list.next;
         let Some(chunk) = list.next_chunk()? else { return Ok(None) };

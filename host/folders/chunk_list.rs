@@ -20,6 +20,10 @@ use crate::storage::{StorageError, if_exists};
 const CHUNK_BYTES: u64 = 16;
 const CHECKSUM_BYTES: usize = 32;
 
+/// Limit on the chunks of an index, which then has 2 MiB. That is all chunks of 250 MB. In a file
+/// of 10 GB, an insertion costs the 40 chunks up to the next one in the index.
+pub const INDEXED_CHUNKS_MAX: usize = 50_000;
+
 /// The start of a chunk's id. A collision cannot falsify a file: the receiver checks its digest.
 pub type ChunkKey = [u8; 12];
 
@@ -47,11 +51,15 @@ impl ListedChunk {
 pub struct ChunkLists(pub PathBuf);
 
 impl ChunkLists {
-    pub fn create(&self, content: Digest, scale: ChunkScale) -> Result<ListWriter, StorageError> {
+    pub fn create(
+        &self,
+        content: Digest,
+        scale: ChunkScale,
+    ) -> Result<ChunkListWriter, StorageError> {
         let file =
             private_file::temporary_in(&self.0, ".tmp").map_err(StorageError::at(&self.0))?;
         let checksum = checksum_of(content, scale);
-        Ok(ListWriter {
+        Ok(ChunkListWriter {
             file: BufWriter::new(file.into_file()),
             path: self.path_of(content),
             checksum,
@@ -73,10 +81,10 @@ impl ChunkLists {
         check().unwrap_or(false)
     }
 
-    pub fn open(&self, content: Digest) -> io::Result<ListReader> {
+    pub fn open(&self, content: Digest) -> io::Result<ChunkListReader> {
         let file = private_file::open(&self.path_of(content), OpenOptions::new().read(true))?;
         let count = file.metadata()?.len().saturating_sub(CHECKSUM_BYTES as u64) / CHUNK_BYTES;
-        Ok(ListReader { file: BufReader::new(file), count, next: ListPlace::default() })
+        Ok(ChunkListReader { file: BufReader::new(file), count, next: ListPlace::default() })
     }
 
     /// Returns the paths of all files, among them those that a killed process has left.
@@ -94,13 +102,13 @@ impl ChunkLists {
 }
 
 /// Writes to a file without a name, because a backup waits until no named file changes.
-pub struct ListWriter {
+pub struct ChunkListWriter {
     file: BufWriter<File>,
     path: PathBuf,
     checksum: Hasher,
 }
 
-impl ListWriter {
+impl ChunkListWriter {
     pub fn add(&mut self, chunk: ListedChunk) -> Result<(), StorageError> {
         let bytes = chunk.to_bytes();
         self.checksum.update(&bytes);
@@ -135,13 +143,13 @@ impl ListPlace {
     }
 }
 
-pub struct ListReader {
+pub struct ChunkListReader {
     file: BufReader<File>,
     pub count: u64,
     pub next: ListPlace,
 }
 
-impl ListReader {
+impl ChunkListReader {
     pub fn next_chunk(&mut self) -> io::Result<Option<ListedChunk>> {
         if self.next.number >= self.count {
             return Ok(None);

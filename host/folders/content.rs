@@ -23,7 +23,7 @@ use crate::survey::{FileSurvey, PIECE_BYTES, PrefixReader};
 const UNREADABLE_LIST: &str = "cannot read a chunk list of its catalog; send it again";
 
 /// A file whose extents are being collected.
-struct PackedFile {
+struct MatchedFile {
     scale: ChunkScale,
     bases: Vec<BaseFile>,
     offset: u64,
@@ -92,7 +92,7 @@ impl IncrementPacker<'_> {
         &self,
         file: PrefixReader<'_>,
         former: Option<SentContent>,
-    ) -> anyhow::Result<PackedFile> {
+    ) -> anyhow::Result<MatchedFile> {
         let mut sources = Vec::from_iter(former);
         let known = sources.first().and_then(|it| it.record.chunks.first()).map(|(id, _)| *id);
         if let Some(first) = first_chunk(file)?.filter(|id| Some(*id) != known) {
@@ -115,12 +115,12 @@ impl IncrementPacker<'_> {
             });
         }
         let extents = NewExtents::new(self, file.stamp.bytes);
-        Ok(PackedFile { scale, bases, offset: 0, extents, appended: HashMap::new() })
+        Ok(MatchedFile { scale, bases, offset: 0, extents, appended: HashMap::new() })
     }
 
     fn pack_chunk(
         &mut self,
-        file: &mut PackedFile,
+        file: &mut MatchedFile,
         chunk: ListedChunk,
         mut bytes: &[u8],
     ) -> anyhow::Result<()> {
@@ -144,7 +144,7 @@ impl IncrementPacker<'_> {
     /// Returns the place of the next chunk on the destination.
     fn find(
         &self,
-        file: &mut PackedFile,
+        file: &mut MatchedFile,
         chunk: ListedChunk,
     ) -> anyhow::Result<Option<Vec<ContentExtent>>> {
         for base in &mut file.bases {

@@ -8,9 +8,9 @@ use anyhow::{Context as _, ensure};
 
 use crate::base::private_file;
 use crate::base::time::system_clock;
-use crate::base_file::INDEXED_CHUNKS_MAX;
 use crate::blocks::BlockWriter;
 use crate::catalog::FolderCatalog;
+use crate::chunk_list::INDEXED_CHUNKS_MAX;
 use crate::manifest::{
     ContentExtent, ENTRIES_MAX, FolderEntry, MANIFEST_BYTES_MAX, ManifestHead, encoded,
 };

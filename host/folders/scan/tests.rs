@@ -9,8 +9,8 @@ use tempfile::TempDir;
 
 use super::FolderScan;
 use crate::base::node_files::NodeFiles;
-use crate::base_file::INDEXED_CHUNKS_MAX;
 use crate::catalog::PathRecord;
+use crate::chunk_list::INDEXED_CHUNKS_MAX;
 use crate::digest::Digest;
 use crate::file_tree::walk;
 use crate::stamp::WriteStamp;
