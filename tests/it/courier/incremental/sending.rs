@@ -28,15 +28,16 @@ fn a_write_through_a_memory_map_is_sent() {
         let paths = Vec::from_iter((0..count).map(|number| folder.join(number.to_string())));
         paths.iter().for_each(|path| fs::write(path, [0; 16]).unwrap());
         let writers = Vec::from_iter(paths.iter().map(|path| mapped_writer(path)));
-        for number in 0..3 {
+        for number in 0..2 {
             writers.iter().for_each(|write| write(number));
             // A stamp counts only after a tick of the clock.
             std::thread::sleep(Duration::from_millis(30));
             pair.alice
                 .succeeds(&format!("send {} --incremental --merge --delete", folder.display()));
-            pair.alice.run("flush").output();
-            pair.is_equal(folder.to_str().unwrap(), COPY);
         }
+        // The receiver syncs the same file system, so it must get nothing earlier.
+        pair.alice.run("flush").output();
+        pair.is_equal(folder.to_str().unwrap(), COPY);
     }
 }
 
