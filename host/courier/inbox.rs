@@ -31,11 +31,12 @@ use self::space::InboxSpace;
 use super::Courier;
 use super::extract::BundledFile;
 use super::sealed::SEALED_NAME;
-use super::store::{CourierStoreError, Received, ReceivedFolder, UnpublishedBundle};
+use super::store::{CourierStoreError, FsckReport, Received, ReceivedFolder, UnpublishedBundle};
 use super::wire::{CourierFileId, ReceiptId};
 use crate::base::blocking::blocking;
 use crate::base::text::printable;
 use crate::key::{KeyName, NodeKey, PublicKey};
+use crate::storage::warn;
 
 /// Directory of unfinished files. No peer's name begins with a dot.
 const STAGING: &str = ".staging";
@@ -122,14 +123,12 @@ impl Courier {
         })
     }
 
-    /// Compares the inbox with each folder that is in doubt, so that the log has its losses.
-    fn settle_doubts(&self, is_stopping: impl Fn() -> bool) -> anyhow::Result<()> {
-        let Some(marked) = self.open_inbox()? else { return Ok(()) };
-        for (folder, record) in self.store.pruned_folders()? {
-            if record.doubt.is_some() && !is_stopping() {
-                self.with_folder(folder, None, |held| marked.attach(held))?;
-            }
-        }
+    /// Logs the losses of the inbox. They have no effect before the next delivery, because its
+    /// drive may only be mounted late.
+    fn log_losses(&self) -> Result<(), CourierStoreError> {
+        let mut report = FsckReport::default();
+        self.store.check_inbox(self.inbox_path(), &mut report)?;
+        report.problems.iter().for_each(warn);
         Ok(())
     }
 
@@ -174,9 +173,9 @@ impl Courier {
     pub(crate) fn publish_waiting(&self, pass: InboxPass, is_stopping: impl Fn() -> bool) {
         let Some(inbox) = &self.inbox else { return };
         if pass == InboxPass::All
-            && let Err(error) = self.settle_doubts(&is_stopping)
+            && let Err(error) = self.log_losses()
         {
-            tracing::error!("cannot check the inbox: {error:#}");
+            tracing::error!("cannot check the inbox: {error}");
         }
         let (mut last, mut merged) = (None, HashSet::new());
         while !is_stopping() {

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 use super::Courier;
 use super::store::{
-    CourierStoreError, PrunedFolder, ReceivedFolder, StoredIncrement, UnpublishedBundle,
+    CourierStoreError, InboxFolder, ReceivedFolder, StoredIncrement, UnpublishedBundle,
 };
 use crate::storage::{StorageError, if_exists, warn};
 
@@ -36,7 +36,7 @@ pub struct FolderRecords {
     revision: Option<u64>,
     pub increments: BTreeMap<u64, StoredIncrement>,
     pub history: FolderHistory,
-    pub pruned: Option<PrunedFolder>,
+    pub in_inbox: Option<InboxFolder>,
     /// The increments that wait for the inbox.
     pub waiting: BTreeMap<u64, UnpublishedBundle>,
     /// The increments that have arrived while the node had no inbox.
@@ -59,8 +59,8 @@ pub struct HeldFolder<'a> {
 }
 
 impl HeldFolders {
-    /// Returns the records of a folder, which may be outdated. Whoever removes one of its bundles
-    /// on purpose locks them, because a missing bundle would count as lost.
+    /// Returns the records of a folder, which may be outdated. `prune` locks them while it removes
+    /// a bundle, because a missing bundle would count as lost.
     pub fn of(&self, folder: &ReceivedFolder) -> Arc<Mutex<FolderRecords>> {
         let mut folders = self.0.lock();
         let records = folders.entry(*folder).or_default().clone();
@@ -114,11 +114,11 @@ impl HeldFolder<'_> {
         let inbox = self.records.history.use_inbox(None);
         *self.records = FolderRecords {
             revision: Some(store.revision()),
-            pruned: store.pruned_folder(&self.folder)?,
+            in_inbox: store.inbox_folder(&self.folder)?,
             ..FolderRecords::default()
         };
         self.records.history.use_inbox(inbox);
-        self.records.report.add_fork(self.records.pruned.as_ref().map_or(0, |it| it.lost_up_to));
+        self.records.report.add_fork(self.records.in_inbox.as_ref().map_or(0, |it| it.lost_up_to));
         for (increment, content) in store.increments(&self.folder)? {
             if self.is_present(&increment)? {
                 self.add(increment, content)?;
@@ -195,7 +195,7 @@ impl HeldFolder<'_> {
     }
 
     /// Removes an increment from the store, so that it counts as lost. [`Self::reload`] follows.
-    pub fn forget(&self, increment: &StoredIncrement) -> Result<(), CourierStoreError> {
+    fn forget(&self, increment: &StoredIncrement) -> Result<(), CourierStoreError> {
         let Courier { quotas, store, .. } = self.courier;
         quotas.drop_received(store, &self.folder.carrier, &increment.receipt)?;
         store.forget_increment(&self.folder, increment)

@@ -14,7 +14,7 @@ use super::args::PruneArguments;
 use super::events::{CourierEvent, PruneTotals};
 use super::inbox::{MarkedInbox, name_of};
 use super::increments::{FolderRecords, HeldFolder};
-use super::store::{PrunedFolder, Received, ReceivedFolder, StoredIncrement};
+use super::store::{InboxFolder, Received, ReceivedFolder, StoredIncrement};
 use super::wire::ReceiptId;
 use super::{Courier, SendError};
 use crate::base::time::millis;
@@ -92,7 +92,7 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         let store = &self.courier.store;
         store.forget_pruned_whole(&is_chosen, self.before_ms)?;
         let mut folders = store.received_folders()?;
-        folders.extend(store.pruned_folders()?.into_iter().map(|(folder, _)| folder));
+        folders.extend(store.inbox_folders()?.into_iter().map(|(folder, _)| folder));
         for folder in folders.iter().filter(|folder| is_chosen(&folder.carrier)) {
             let mut ids = Vec::new();
             for (increment, content) in store.increments(folder)? {
@@ -101,7 +101,7 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
                 }
             }
             store.mark_removed(folder, ids)?;
-            store.update_pruned_folder(folder, |record| {
+            store.update_inbox_folder(folder, |record| {
                 let Some(record) = record else { return };
                 record.lost_files = 0;
             })?;
@@ -235,14 +235,14 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         if let Some(peer) = self.courier.peers().of_key(&folder.carrier)
             && let Some(name) = name_of(folder, &store.received_path(&of.bundle))
         {
-            store.update_pruned_folder(folder, |record| {
-                let record = record.get_or_insert(PrunedFolder::new(peer.name.clone(), name));
+            store.update_inbox_folder(folder, |record| {
+                let record = record.get_or_insert(InboxFolder::new(peer.name.clone(), name));
                 record.peer = peer.name.clone();
             })?;
         }
         let Some(marked) = &self.marked else { return Ok(store.mark_removed(folder, [id])?) };
         if !std::mem::replace(&mut self.has_advanced, true) {
-            marked.advance()?;
+            marked.advance(None)?;
         }
         Ok(())
     }

@@ -15,10 +15,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use crate::attributes::FileAttributes;
+use crate::attributes::{FileAttributes, PrivateAccess};
 use crate::base::private_file;
 use crate::digest::Digest;
-use crate::file_tree::{PRIVATE, PinnedDirectory};
+use crate::file_tree::PinnedDirectory;
 use crate::manifest::ContentExtent;
 use crate::merged::{CopiedExtents, CopiedFile, CopiedRange, version_id};
 use crate::rules::PATH_BYTES_MAX;
@@ -103,10 +103,11 @@ impl InboxCopies {
         extent: ContentExtent,
         digest: Digest,
         new: &Path,
+        access: PrivateAccess,
     ) -> io::Result<()> {
         let mut directory = self.inbox.open("")?;
         for name in &self.directory_of_parts(extent.increment) {
-            directory = directory.open_or_create(name, PRIVATE)?;
+            directory = directory.open_or_create(name, access.mode())?;
         }
         fs::rename(new, directory.join(format!("{}-{digest}", extent.offset)))
     }

@@ -104,10 +104,6 @@ impl FolderHistory {
         self.manifests.bytes + self.index.as_ref().map_or(0, |index| index.bytes)
     }
 
-    pub fn has_pruned(&self) -> bool {
-        !self.pruned.is_empty()
-    }
-
     pub(crate) fn is_stored(&self, id: u64) -> bool {
         self.files.contains_key(&id) && !self.is_pruned(id)
     }
@@ -152,7 +148,7 @@ impl FolderHistory {
         self.check_noting(id, &mut BTreeSet::new())
     }
 
-    /// Checks an increment, and adds the pruned sources of each file that the inbox lacks to `gone`.
+    /// Checks an increment. Adds the pruned sources of each file that the inbox lacks to `gone`.
     pub fn check_noting(
         &mut self,
         id: u64,
@@ -245,6 +241,9 @@ impl FolderHistory {
         let is_expected = |id: &u64| self.pruned[id] == IncrementContent::InInbox;
         let expected: BTreeSet<u64> = self.pruned.keys().copied().filter(is_expected).collect();
         let mut missing = MissingFiles::default();
+        if expected.is_empty() {
+            return missing;
+        }
         self.build_index();
         let Some(index) = &self.index else { return missing };
         for file in index.copies() {
@@ -270,7 +269,7 @@ impl FolderHistory {
     /// Records that a merge has written these entries of an increment.
     pub(crate) fn add_merged(&mut self, manifest: &IncrementManifest, entries: &[&FolderEntry]) {
         if let Some(index) = &mut self.index {
-            index.add_head(&manifest.head);
+            index.add_manifest(manifest);
             for entry in entries {
                 index.add(entry, |id| self.pruned.contains_key(&id));
             }
@@ -293,7 +292,7 @@ impl FolderHistory {
         }
         let mut index = MergedFiles::default();
         for manifest in self.files.keys().filter_map(|id| self.manifest(*id).ok()) {
-            index.add_head(&manifest.head);
+            index.add_manifest(&manifest);
             let merged = self.merged(manifest.head.span.last);
             for (at, entry) in manifest.entries.iter().enumerate() {
                 if merged.is_none_or(|merged| merged.has(at)) {

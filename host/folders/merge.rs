@@ -24,6 +24,7 @@ use crate::rules::{check_replaceable, is_of_node};
 use crate::staging::StagingArea;
 use crate::stamp::WriteStamp;
 use crate::storage::{digest_of, if_exists};
+use crate::versions::PartWriter;
 
 /// The surroundings of a merge.
 pub trait MergeSite {
@@ -126,9 +127,12 @@ impl<'a> FolderMerge<'a> {
             return Ok(staged.into_iter().map(|new| new.map(drop)).collect());
         }
         if self.trusts_history {
-            let part = self.staging.join("part");
-            let reserve = &mut |bytes| self.site.reserve(bytes);
-            self.restorable = self.history.preserve_versions(&successors, &part, reserve);
+            let mut parts = PartWriter {
+                temporary: self.staging.join("part"),
+                access: self.access,
+                reserve: &mut |bytes| self.site.reserve(bytes),
+            };
+            self.restorable = self.history.preserve_versions(&successors, &mut parts);
         }
         rustix::fs::syncfs(&self.staging.0)?;
         let mut results = Vec::new();
@@ -331,7 +335,7 @@ impl<'a> FolderMerge<'a> {
         Ok(self.last.insert((reached, Rc::new(directory))).1.clone())
     }
 
-    /// Keeps a file or link with the digest `found`, which is a conflict unless the peer has sent it.
+    /// Keeps a file or link. That is a conflict unless the peer has sent the digest `found`.
     fn displace(
         &mut self,
         old: &Path,

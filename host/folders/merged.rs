@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::chunks::{ChunkId, short_digest};
 use crate::digest::Digest;
-use crate::manifest::{ContentExtent, FolderEntry, FolderItem, ManifestHead};
+use crate::manifest::{ContentExtent, FolderEntry, FolderItem, IncrementManifest};
 
 /// Limit on the memory of the index, for about a million pruned files. Further content is sent
 /// again when a file needs it.
@@ -66,7 +66,13 @@ pub struct CopiedFile {
 }
 
 impl MergedFiles {
-    pub fn add_head(&mut self, head: &ManifestHead) {
+    /// Records what an increment says about earlier ones, which a restored store may lack.
+    pub fn add_manifest(&mut self, IncrementManifest { head, entries }: &IncrementManifest) {
+        for entry in entries {
+            if let Some(former) = &entry.former {
+                self.add_version(version_id(entry.path(), former.digest));
+            }
+        }
         if head.ends_scan && self.first_scan.is_none_or(|first| head.span.last < first) {
             self.first_scan = Some(head.span.last);
         }
@@ -79,11 +85,9 @@ impl MergedFiles {
         if let Some(former) = &entry.former {
             self.remove(&version_id(entry.path(), former.digest));
         }
-        if self.bytes > INDEX_BYTES_MAX {
-            self.is_partial = true;
+        if !self.add_version(version) {
             return;
         }
-        self.bytes += VERSION_BYTES * usize::from(self.versions.insert(version));
         let Some(FolderItem::File { attributes, .. }) = entry.item() else { return };
         let mut file = CopiedFile {
             path: entry.path().to_owned(),
@@ -104,6 +108,14 @@ impl MergedFiles {
             self.extents.insert(version, &file);
             self.copies.insert(version, file);
         }
+    }
+
+    /// Returns false if the index is full.
+    fn add_version(&mut self, version: ChunkId) -> bool {
+        let has_room = self.bytes <= INDEX_BYTES_MAX;
+        self.is_partial |= !has_room;
+        self.bytes += VERSION_BYTES * usize::from(has_room && self.versions.insert(version));
+        has_room
     }
 
     fn remove(&mut self, version: &ChunkId) {
@@ -151,7 +163,12 @@ pub struct CopiedRange {
 impl CopiedExtents {
     pub fn insert(&mut self, version: ChunkId, file: &Arc<CopiedFile>) {
         for (index, (extent, _)) in file.extents.iter().enumerate() {
-            self.0.insert((extent.increment, extent.offset.into(), version), (file.clone(), index));
+            // A file that repeats itself, as with zeros, has many extents at one offset.
+            let key = (extent.increment, extent.offset.into(), version);
+            let (_, longest) = self.0.entry(key).or_insert((file.clone(), index));
+            if file.extents[*longest].0.bytes < extent.bytes {
+                *longest = index;
+            }
         }
     }
 

@@ -65,6 +65,8 @@ impl FolderHistory {
                 continued.extend(former.map(|former| version_id(entry.path(), former.digest)));
             }
         }
+        // A restored store may lack the increments of these.
+        retention.former.extend(continued);
         Ok(retention)
     }
 }

@@ -18,6 +18,16 @@ const SAMPLES: u64 = 8;
 const SAMPLE_BYTES: usize = 32;
 const VICINITY_BYTES: usize = 4 << 10;
 
+/// Samples that are evenly spaced among the blocks with data. They replace those that a sparse
+/// disk image lacks, because its other blocks have only zeros.
+#[derive(Default)]
+struct SpareSamples {
+    /// Of every `2^level`-th block with data.
+    samples: Vec<Option<Vec<u8>>>,
+    level: u32,
+    blocks: u64,
+}
+
 pub struct FileSurvey {
     pub digest: Digest,
     pub samples: Vec<Vec<u8>>,
@@ -75,6 +85,7 @@ impl Read for PrefixReader<'_> {
 impl FileSurvey {
     fn read(mut file: impl Read, bytes: u64, former: Option<FormerFile<'_>>) -> io::Result<Self> {
         let (mut hasher, mut samples) = (Hasher::default(), Vec::new());
+        let mut spare = SpareSamples::default();
         let known = former.map_or(&[][..], |former| former.samples);
         let mut sought: Vec<_> = known.iter().collect();
         let mut extends = former.is_some_and(|former| former.bytes == 0);
@@ -94,9 +105,40 @@ impl FileSurvey {
             let offsets = (0..SAMPLES).filter_map(|it| (bytes / SAMPLES * it).checked_sub(start));
             let offsets = offsets.filter(|offset| *offset < PIECE_BYTES);
             samples.extend(offsets.filter_map(|offset| sample_near(piece, offset as usize)));
+            spare.add(piece);
         }
+        spare.fill(&mut samples);
         let is_similar = 2 * (known.len() - sought.len()) >= SAMPLES as usize;
         Ok(Self { digest: hasher.finish(), samples, continues: extends || is_similar })
+    }
+}
+
+impl SpareSamples {
+    fn add(&mut self, piece: &[u8]) {
+        for (index, block) in piece.chunks(VICINITY_BYTES).enumerate() {
+            let is_uniform = block[1..] == block[..block.len() - 1];
+            if is_uniform {
+                continue;
+            }
+            if self.blocks.is_multiple_of(1 << self.level) {
+                self.samples.push(sample_near(piece, index * VICINITY_BYTES));
+            }
+            self.blocks += 1;
+            if self.samples.len() as u64 == 2 * SAMPLES {
+                self.samples = std::mem::take(&mut self.samples).into_iter().step_by(2).collect();
+                self.level += 1;
+            }
+        }
+    }
+
+    fn fill(self, samples: &mut Vec<Vec<u8>>) {
+        let spare: Vec<_> = self.samples.into_iter().flatten().collect();
+        let wanted = (SAMPLES as usize - samples.len()).min(spare.len());
+        for sample in (0..wanted).map(|index| &spare[index * spare.len() / wanted]) {
+            if !samples.contains(sample) {
+                samples.push(sample.clone());
+            }
+        }
     }
 }
 

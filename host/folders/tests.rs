@@ -234,6 +234,15 @@ fn only_a_related_file_continues_another() {
             "{count}"
         );
     }
+    let zeros = "\0".repeat(1 << 20);
+    let image =
+        |first: u32, second: &str| [&zeros, &*readings(first, 500), &zeros, second].concat();
+    let old = image(1, "");
+    let FileSurvey { digest, samples, .. } = survey(&format!("{old}{zeros}"), None);
+    let former =
+        Some(FormerFile { digest, bytes: (old.len() + zeros.len()) as u64, samples: &samples });
+    let images = [image(1, &readings(2, 500)), image(2, "")];
+    assert_eq!(images.map(|it| survey(&it, former).continues), [true, false]);
 }
 
 #[test]

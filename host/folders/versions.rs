@@ -5,27 +5,30 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs;
-use std::path::Path;
+use std::path::PathBuf;
 
 use anyhow::Context as _;
 
-use crate::base::private_file;
+use crate::attributes::{FileAttributes, PrivateAccess, create_file};
 use crate::digest::Digest;
 use crate::history::FolderHistory;
 use crate::manifest::{ContentExtent, FolderEntry, FolderItem};
 use crate::span::{IncrementSpan, SpanSet};
 
-/// Reserves the space of a part.
-type ReservePart<'a> = &'a mut dyn FnMut(u64) -> anyhow::Result<()>;
+pub struct PartWriter<'a> {
+    /// An unused path on the file system of the inbox.
+    pub temporary: PathBuf,
+    pub access: PrivateAccess,
+    pub reserve: &'a mut dyn FnMut(u64) -> anyhow::Result<()>,
+}
 
 impl FolderHistory {
     /// Returns the former versions of `entries` that stay restorable when these replace or delete
-    /// them. `temporary` is an unused path on the file system of the inbox.
+    /// them.
     pub(crate) fn preserve_versions(
         &mut self,
         entries: &[&FolderEntry],
-        temporary: &Path,
-        reserve: ReservePart<'_>,
+        writer: &mut PartWriter<'_>,
     ) -> HashSet<Digest> {
         let mut successors: BTreeMap<u64, HashMap<Digest, &FolderEntry>> = BTreeMap::new();
         for entry in entries {
@@ -39,7 +42,7 @@ impl FolderHistory {
             for former in self.manifest(id).into_iter().flat_map(|manifest| manifest.entries) {
                 if let Some(digest) = former.item().and_then(FolderItem::digest)
                     && let Some(successor) = successors.remove(&digest)
-                    && self.preserve(&former, successor, temporary, reserve).is_ok()
+                    && self.preserve(&former, successor, writer).is_ok()
                 {
                     restorable.insert(digest);
                 }
@@ -52,8 +55,7 @@ impl FolderHistory {
         &mut self,
         former: &FolderEntry,
         successor: &FolderEntry,
-        temporary: &Path,
-        reserve: ReservePart<'_>,
+        writer: &mut PartWriter<'_>,
     ) -> anyhow::Result<()> {
         let pruned = former.extents.iter().filter(|extent| self.is_pruned(extent.increment));
         let parts = difference(pruned, &successor.extents);
@@ -61,18 +63,20 @@ impl FolderHistory {
         anyhow::ensure!(parts.is_empty() || successor.item().is_some());
         anyhow::ensure!(self.check_entry(former)?.is_none());
         for part in parts {
-            reserve(part.bytes.into())?;
-            let saved = self.save_part(part, temporary);
-            saved.inspect_err(|_| drop(fs::remove_file(temporary)))?;
+            (writer.reserve)(part.bytes.into())?;
+            let saved = self.save_part(part, writer);
+            saved.inspect_err(|_| drop(fs::remove_file(&writer.temporary)))?;
         }
         Ok(())
     }
 
-    fn save_part(&mut self, part: ContentExtent, temporary: &Path) -> anyhow::Result<()> {
-        let mut options = fs::OpenOptions::new();
-        let file = private_file::open(temporary, options.write(true).create_new(true))?;
+    fn save_part(&mut self, part: ContentExtent, writer: &PartWriter<'_>) -> anyhow::Result<()> {
+        let PartWriter { temporary, access, .. } = writer;
+        let attributes = FileAttributes { is_private: true, ..FileAttributes::default() };
+        let file = create_file(temporary, attributes, *access, |_| Ok(()))?;
         let digest = self.copy(&[part], file)?;
-        Ok(self.inbox.as_ref().context("there is no inbox")?.add_part(part, digest, temporary)?)
+        let inbox = self.inbox.as_ref().context("there is no inbox")?;
+        Ok(inbox.add_part(part, digest, temporary, *access)?)
     }
 }
 

@@ -19,7 +19,9 @@ use crate::file_tree::{PinnedDirectory, TEMPORARY};
 use crate::increments::HeldFolder;
 use crate::key::KeyName;
 use crate::storage::warn;
-use crate::store::{CourierStoreError, InboxConflicts, ReceivedFolder, UnpublishedBundle};
+use crate::store::{
+    CourierStoreError, InboxConflicts, InboxFolder, ReceivedFolder, UnpublishedBundle,
+};
 
 pub struct FolderPublisher<'a> {
     pub inbox: &'a CourierInbox,
@@ -131,8 +133,9 @@ impl FolderPublisher<'_> {
             let receipt = &records.increments[&id].receipt;
             courier.store.add_conflicts(&held.folder.carrier, receipt, conflicts)?;
         }
-        if merged != before && records.history.has_pruned() {
-            marked.advance()?;
+        if merged != before {
+            marked
+                .advance(Some((held.folder, InboxFolder::new(self.peer.clone(), name.clone()))))?;
         }
         let Some(error) = error? else {
             if reads_all {

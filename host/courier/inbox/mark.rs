@@ -1,9 +1,9 @@
 //! `MarkedInbox`: the inbox, after a comparison of its mark with the store's.
 //!
-//! 1. If the marks differ, each folder with pruned increments is put in doubt.
+//! 1. If the marks differ, each folder of increments is put in doubt.
 //! 2. Both get a new mark.
 //! 3. At its next use, such a folder is compared with the files in the inbox.
-//! 4. An increment whose content is lost is forgotten, so the sender's next `send` repairs it.
+//! 4. After a loss, its report lets the sender list all files again, with the content that is gone.
 
 use std::fs;
 use std::io;
@@ -16,11 +16,15 @@ use parking_lot::Mutex;
 use super::directory::InboxDirectory;
 use crate::Courier;
 use crate::base::random::random_bytes;
+use crate::base::text::{printable, short_list};
 use crate::increments::HeldFolder;
 use crate::key::KeyName;
 use crate::storage::warn;
-use crate::store::{CourierStoreError, InboxDoubt, InboxMark, PrunedFolder, ReceivedFolder};
+use crate::store::{CourierStoreError, InboxDoubt, InboxFolder, InboxMark, ReceivedFolder};
 use crate::wire::{BundleName, CourierFileId};
+
+/// Lost files that the log names.
+const NAMED_MAX: usize = 20;
 
 /// The place of an inbox.
 pub struct InboxLocation {
@@ -49,14 +53,15 @@ impl<'a> MarkedInbox<'a> {
             None if was_used => inbox.adopt(InboxDoubt::Adopted)?,
             None => inbox.adopt(InboxDoubt::Lost)?,
         };
-        inbox.compare(mark, 0)?;
+        inbox.compare(mark, 0, None)?;
         Ok(inbox)
     }
 
     /// Raises the counter, because the store is to rely on the files that the inbox has now.
-    pub fn advance(&self) -> anyhow::Result<()> {
+    /// `merged` is a folder whose files have just changed.
+    pub fn advance(&self, merged: Option<(ReceivedFolder, InboxFolder)>) -> anyhow::Result<()> {
         let _marking = self.location.marking.lock();
-        self.compare(self.courier.store.inbox_mark()?.context("the store has no mark")?, 1)
+        self.compare(self.courier.store.inbox_mark()?.context("the store has no mark")?, 1, merged)
     }
 
     /// Records the folders that 0.6.0 has pruned, and returns the store's first mark.
@@ -69,9 +74,9 @@ impl<'a> MarkedInbox<'a> {
             if let Some(name) = pruned.find_map(|(it, _)| name_of(&folder, &store.path_of(it)))
                 && let Some(peer) = self.courier.peers().of_key(&folder.carrier)
             {
-                let record = PrunedFolder::new(peer.name.clone(), name);
-                let record = PrunedFolder { doubt: Some(doubt(1)), ..record };
-                store.update_pruned_folder(&folder, |it| *it = Some(record))?;
+                let record = InboxFolder::new(peer.name.clone(), name);
+                let record = InboxFolder { doubt: Some(doubt(1)), ..record };
+                store.update_inbox_folder(&folder, |it| *it = Some(record))?;
                 mark.counter = 1;
             }
         }
@@ -82,7 +87,12 @@ impl<'a> MarkedInbox<'a> {
     }
 
     /// The inbox gets its mark before the store. So after a crash it is newer, and not lost.
-    fn compare(&self, recorded: InboxMark, step: u64) -> anyhow::Result<()> {
+    fn compare(
+        &self,
+        recorded: InboxMark,
+        step: u64,
+        merged: Option<(ReceivedFolder, InboxFolder)>,
+    ) -> anyhow::Result<()> {
         let (store, root) = (&self.courier.store, &self.directory.root);
         let found = recorded.read(root).with_context(|| self.cannot_mark())?;
         let mut mark = recorded.clone();
@@ -90,22 +100,32 @@ impl<'a> MarkedInbox<'a> {
         mark.counter = mark.counter.saturating_add(step);
         if found != recorded.counter {
             mark.counter = found.max(recorded.counter).saturating_add(1);
-            for (folder, _) in store.pruned_folders()? {
-                store.update_pruned_folder(&folder, |record| {
-                    let Some(PrunedFolder { doubt, .. }) = record else { return };
-                    let was_lost = matches!(doubt, Some(InboxDoubt::Lost(_)));
-                    *doubt = Some(match was_lost || found < recorded.counter {
-                        true => InboxDoubt::Lost(mark.counter),
-                        false => InboxDoubt::Adopted(mark.counter),
-                    });
+            for (folder, _) in store.inbox_folders()? {
+                store.update_inbox_folder(&folder, |record| {
+                    let Some(InboxFolder { doubt, merged_at, .. }) = record else { return };
+                    let kind = if found > recorded.counter {
+                        InboxDoubt::Adopted
+                    } else if (1..*merged_at).contains(&found) {
+                        InboxDoubt::Outdated
+                    } else {
+                        InboxDoubt::Lost
+                    };
+                    *doubt = (*doubt).max(Some(kind(mark.counter)));
                 })?;
+            }
+            if found == 0 {
+                warn(format_args!(
+                    "the inbox `{}` is empty or replaced; `node courier save` writes the folders \
+                    that the store still has, and so does their peer's `send --again`",
+                    self.location.path.display()
+                ));
             }
         }
         if mark.counter != recorded.counter {
             mark.write(root).with_context(|| self.cannot_mark())?;
         }
         if mark != recorded {
-            store.set_inbox_mark(&mark)?;
+            store.set_inbox_mark(&mark, merged)?;
         }
         Ok(())
     }
@@ -116,7 +136,7 @@ impl<'a> MarkedInbox<'a> {
 
     /// Lets a folder read its pruned content here, and settles a doubt about it.
     pub fn attach(&self, held: &mut HeldFolder<'_>) -> Result<(), CourierStoreError> {
-        let Some(record) = held.records.pruned.clone() else { return Ok(()) };
+        let Some(record) = held.records.in_inbox.clone() else { return Ok(()) };
         let peers = self.courier.peers();
         let peer = peers.of_key(&held.folder.carrier).map_or(&record.peer, |peer| &peer.name);
         let copies = self.copies(peer, &record.name);
@@ -135,26 +155,28 @@ impl<'a> MarkedInbox<'a> {
         &self,
         held: &mut HeldFolder<'_>,
         doubt: InboxDoubt,
-        record: &PrunedFolder,
+        record: &InboxFolder,
     ) -> Result<(), CourierStoreError> {
         let store = &self.courier.store;
         let missing = held.records.history.missing_files();
-        let files = missing.paths.len() as u64;
-        let increments = &held.records.increments;
-        if matches!(doubt, InboxDoubt::Adopted(_)) {
-            store.mark_removed(&held.folder, missing.increments)?;
-        } else if !missing.increments.is_empty() {
-            warn(record.loss(&self.location.path, files));
-            store.update_pruned_folder(&held.folder, |record| {
+        let is_lost = !matches!(doubt, InboxDoubt::Adopted(_)) && !missing.increments.is_empty();
+        let files = if is_lost { missing.paths.len() as u64 } else { 0 };
+        if is_lost {
+            let first =
+                missing.paths.iter().take(NAMED_MAX).map(|it| format!("`{}`", it.display()));
+            let names = printable(&short_list(first, missing.paths.len()));
+            warn(format_args!("{}: {names}", record.loss(&self.location.path, files)));
+        }
+        if is_lost || matches!(doubt, InboxDoubt::Outdated(_)) {
+            let newest = held.records.increments.last_key_value().map_or(0, |(id, _)| *id);
+            store.update_inbox_folder(&held.folder, |record| {
                 let Some(record) = record else { return };
-                record.lost_up_to = increments.last_key_value().map_or(0, |(newest, _)| *newest);
+                record.lost_up_to = newest;
                 record.lost_files = files;
             })?;
-            for id in &missing.increments {
-                held.forget(&increments[id])?;
-            }
         }
-        store.update_pruned_folder(&held.folder, |record| {
+        store.mark_removed(&held.folder, missing.increments)?;
+        store.update_inbox_folder(&held.folder, |record| {
             // The inbox may have been replaced once more meanwhile.
             let Some(record) = record else { return };
             record.doubt.take_if(|it| *it == doubt);

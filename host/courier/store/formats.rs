@@ -11,7 +11,7 @@ use super::records::{
 };
 use super::tally::CourierTally;
 use super::{
-    BreakerRecord, Credit, CreditTotals, InboxConflicts, InboxDoubt, InboxMark, PrunedFolder,
+    BreakerRecord, Credit, CreditTotals, InboxConflicts, InboxDoubt, InboxFolder, InboxMark,
     Received, storage,
 };
 use crate::digest::Digest;
@@ -217,9 +217,9 @@ fn the_records_of_the_inbox_keep_their_bytes() {
     let mut mark = InboxMark::new(5);
     mark.counter = 6;
     mark.set_path("/inbox".as_ref());
-    let folder = PrunedFolder::new("alice".parse().unwrap(), "field".into());
+    let folder = InboxFolder::new("alice".parse().unwrap(), "field".into());
     let lost =
-        PrunedFolder { doubt: Some(InboxDoubt::Lost(7)), lost_up_to: 8, lost_files: 9, ..folder };
+        InboxFolder { doubt: Some(InboxDoubt::Lost(7)), lost_up_to: 8, lost_files: 9, ..folder };
     let written = [
         line("mark", &mark),
         line("folder", &lost),

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::archive::Archive;
 use super::bundles::{BundleFiles, Health};
-use super::pruned::{inbox_losses, relies_on_inbox};
+use super::mark::{inbox_losses, relies_on_inbox};
 use super::records::Received;
 use super::{CourierStore, CourierStoreError, FORMER, decode, keys, read_tally, received_in};
 use crate::proof::Blob;

@@ -26,7 +26,7 @@
 //! | `s` hash                 | `SentFolder`: the increments of a folder on a destination      |
 //! | `u` hash, increment      | `StoredIncrement`: of a folder from a carrier                  |
 //! | `U` hash, increment      | a pruned increment whose content the inbox does not hold       |
-//! | `v` carrier, file        | `PrunedFolder`: a folder that relies on the inbox              |
+//! | `v` carrier, file        | `InboxFolder`: a folder of increments in the inbox             |
 //! | `V`                      | `InboxMark`                                                    |
 //! | `W` carrier              | arrival of the newest whole bundle that only the inbox has     |
 //! | `d` carrier, id          | `InboxConflicts`: of a stored bundle                           |
@@ -63,7 +63,7 @@ pub const NOTICE: u8 = b'y';
 pub const SENT_FOLDER: u8 = b's';
 pub const INCREMENT: u8 = b'u';
 pub const REMOVED: u8 = b'U';
-pub const PRUNED_FOLDER: u8 = b'v';
+pub const INBOX_FOLDER: u8 = b'v';
 pub const INBOX_MARK: &[u8] = b"V";
 pub const PRUNED_WHOLE: u8 = b'W';
 pub const CONFLICTS: u8 = b'd';
@@ -234,8 +234,8 @@ pub fn removed(increment: &[u8]) -> Vec<u8> {
     key(REMOVED, &[&increment[1..]])
 }
 
-pub fn pruned_folder(carrier: &PublicKey, folder: &CourierFileId) -> Vec<u8> {
-    key(PRUNED_FOLDER, &[carrier.as_bytes(), folder.as_bytes()])
+pub fn inbox_folder(carrier: &PublicKey, folder: &CourierFileId) -> Vec<u8> {
+    key(INBOX_FOLDER, &[carrier.as_bytes(), folder.as_bytes()])
 }
 
 pub fn pruned_whole(carrier: &PublicKey) -> Vec<u8> {

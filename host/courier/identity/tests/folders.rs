@@ -1,5 +1,5 @@
 //! Model test of increments: once a send has no receipt left, the inbox has each file of the
-//! folder. No edit of the receiver is lost. After a lost inbox, the store may have the file instead.
+//! folder. No edit of the receiver is lost. After a lost inbox, the store may have a file.
 
 mod pruning;
 
@@ -151,7 +151,11 @@ impl FolderModel {
         match (self.random.below(8), file) {
             (0..=2, Some((path, mut content))) => {
                 let at = content.len().min(self.random.below(100_000) as usize);
-                content.splice(at..at, self.noise(9_000));
+                let new = match self.random.below(4) {
+                    0 => vec![0; self.random.below(300_000) as usize],
+                    _ => self.noise(9_000),
+                };
+                content.splice(at..at, new);
                 fs::write(path, content).unwrap();
             }
             (3, Some((path, _))) => drop(fs::rename(path, self.any_path())),

@@ -14,7 +14,7 @@ fn share(directory: &Path, group: u32) {
     fs::create_dir_all(directory).unwrap();
     chown(directory, None, Some(group)).unwrap();
     fs::set_permissions(directory, Permissions::from_mode(0o2770)).unwrap();
-    // The version, and then tag, permissions and id of the owner, that user, group, mask and others.
+    // The version, and then tag, permissions and id of owner, user, group, mask and others.
     let mut acl = 2_u32.to_le_bytes().to_vec();
     for (tag, permissions) in [(1_u16, 7_u16), (2, 5), (4, 5), (0x10, 7), (0x20, 0)] {
         acl.extend([tag, permissions].into_iter().flat_map(u16::to_le_bytes));

@@ -51,6 +51,48 @@ fn a_lost_inbox_is_reported_and_the_next_send_repairs_it() {
 }
 
 #[test]
+fn a_drive_that_was_not_mounted_gets_what_it_has_missed() {
+    for prunes in [false, true] {
+        let pair = if prunes { FolderPair::pruned() } else { FolderPair::new("") };
+        let mut log = String::new();
+        let mut append = || {
+            log += "a line\n";
+            pair.write("log", &log);
+        };
+        append();
+        pair.deliver("");
+        pair.shell("mv in drive; mkdir in");
+        append();
+        pair.write("new", "a photo");
+        pair.alice.succeeds("send field --incremental");
+        assert_eq!(pair.alice.run("flush --retry-for 0s").code, i32::from(prunes));
+        pair.shell("rm -r in; mv drive in");
+        assert_eq!(pair.checks(), [0, 0]);
+        append();
+        pair.alice.succeeds("send field --incremental");
+        pair.alice.run("flush --retry-for 0s");
+        pair.deliver("");
+        pair.is_equal("field", COPY);
+        assert_eq!(pair.node.count("courier_inbox_conflicts_total"), 0);
+    }
+}
+
+#[test]
+fn a_start_before_the_drive_is_mounted_costs_nothing() {
+    let FolderPair { alice, bob, node } = FolderPair::pruned();
+    node.stop();
+    fs::rename(bob.here.path("in"), bob.here.path("drive")).unwrap();
+    let pair = FolderPair { node: bob.serve(), alice, bob };
+    pair.alice.run("peer remove bob").output();
+    pair.alice.add_peer("bob", &pair.bob.key(), &pair.node.url());
+    wait_until("the log", || pair.node.has_logged("has lost 2 files"));
+    pair.shell("rm -r in; mv drive in");
+    for _ in 0..2 {
+        assert!(pair.deliver("").1 < 200);
+    }
+}
+
+#[test]
 fn removed_files_and_a_copied_inbox_are_no_loss() {
     for change in ["rm -r in/alice", "mv in other; mkdir in; cp -r other/alice in"] {
         let pair = FolderPair::pruned();

@@ -127,3 +127,17 @@ fn pruned_content_counts_wherever_the_inbox_has_it() {
     assert!(pair.deliver("--delete").1 > 300_000);
     pair.is_equal("field", COPY);
 }
+
+#[test]
+fn a_sparse_image_changes_after_each_prune() {
+    let pair = FolderPair::new("");
+    let mut image = vec![0; 4 << 20];
+    for (seed, offset) in [(1, 1_100_000), (2, 3_000_000), (3, 200_000)] {
+        image[offset..][..100_000].copy_from_slice(&noise(seed, 100_000));
+        pair.write("image", &image);
+        assert!(pair.deliver("").1 < 120_000);
+        pair.is_equal("field", COPY);
+        pair.bob.succeeds("prune --older-than 0s --versions");
+        assert!(pair.bob.ids("--received").is_empty() && !pair.bob.here.path("in/.kept").exists());
+    }
+}

@@ -1,16 +1,17 @@
-//! Records about pruned increments, whose content only the inbox has.
+//! Records of what the inbox should have. After a `prune`, it has the only copy.
 //!
-//! The store and the inbox have the same *mark*: an id, and a counter that grows whenever the store
-//! begins to rely on other files there. So files that the owner has removed leave the mark as it
-//! is, and an empty, replaced or older inbox has no mark or a lower counter.
+//! The store and the inbox have the same *mark*: an id, and a counter that grows with each merge
+//! and each `prune`. So files that the owner has removed leave the mark as it is, and an empty,
+//! replaced or older inbox has no mark or a lower counter.
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::io;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-use compute_folders::{FolderHistory, InboxCopies, IncrementContent, MissingFiles};
+use compute_folders::{FolderHistory, InboxCopies, IncrementContent};
 use serde::{Deserialize, Serialize};
 
 use super::check::FsckReport;
@@ -38,12 +39,14 @@ pub struct InboxMark {
     path: Vec<u8>,
 }
 
-/// A folder that has pruned increments.
+/// A folder whose increments were merged into the inbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PrunedFolder {
+pub struct InboxFolder {
     /// The name of the carrier. It outlasts the peer.
     pub peer: KeyName,
     pub name: String,
+    /// The mark's counter after the last merge.
+    pub merged_at: u64,
     /// Set until the inbox is compared with the folder's increments.
     pub doubt: Option<InboxDoubt>,
     /// The newest increment when the inbox was last found lost. The next one repairs that.
@@ -51,12 +54,15 @@ pub struct PrunedFolder {
     pub lost_files: u64,
 }
 
-/// A mark that was not as expected, with the counter that has replaced it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// A mark that was not as expected, with the counter that has replaced it. The worst comes last.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum InboxDoubt {
     /// The inbox is newer than the store's records. What it lacks was removed on purpose.
     Adopted(u64),
+    /// The pruned content that the inbox lacks is lost.
     Lost(u64),
+    /// The inbox is also a copy from before the folder's last merge.
+    Outdated(u64),
 }
 
 impl InboxMark {
@@ -81,7 +87,11 @@ impl InboxMark {
     }
 
     pub fn write(&self, inbox: &PinnedDirectory) -> io::Result<()> {
-        private_file::replace(&self.file_in(inbox), format!("{}\n", self.counter).as_bytes())
+        let path = self.file_in(inbox);
+        private_file::replace(&path, format!("{}\n", self.counter).as_bytes())?;
+        // Another user may back the inbox up. FAT has no modes.
+        let _ = std::fs::set_permissions(path, PermissionsExt::from_mode(0o644));
+        Ok(())
     }
 
     fn file_in(&self, inbox: &PinnedDirectory) -> PathBuf {
@@ -89,9 +99,9 @@ impl InboxMark {
     }
 }
 
-impl PrunedFolder {
+impl InboxFolder {
     pub const fn new(peer: KeyName, name: String) -> Self {
-        Self { peer, name, doubt: None, lost_up_to: 0, lost_files: 0 }
+        Self { peer, name, merged_at: 0, doubt: None, lost_up_to: 0, lost_files: 0 }
     }
 
     /// Describes the loss of `files` that only the inbox at `inbox` had.
@@ -99,7 +109,7 @@ impl PrunedFolder {
         let Self { peer, name, .. } = self;
         format!(
             "the inbox `{}` is empty, replaced or older, and has lost {} of `{peer}/{name}` after \
-            a prune; `node courier send --incremental` on `{peer}` brings back what that still has",
+            a prune; `node courier send --incremental` on `{peer}` restores those that it has",
             inbox.display(),
             compute_interface::figures::counted(files, "file")
         )
@@ -111,35 +121,46 @@ impl CourierStore {
         self.get(keys::INBOX_MARK)
     }
 
-    pub(crate) fn set_inbox_mark(&self, mark: &InboxMark) -> Result<(), CourierStoreError> {
+    /// Sets the mark. `merged` is the folder for which it has grown, with its record if it is new.
+    pub(crate) fn set_inbox_mark(
+        &self,
+        mark: &InboxMark,
+        merged: Option<(ReceivedFolder, InboxFolder)>,
+    ) -> Result<(), CourierStoreError> {
         self.change(|change| {
             change.put(keys::INBOX_MARK.to_vec(), mark);
+            if let Some((folder, new)) = merged {
+                let key = keys::inbox_folder(&folder.carrier, &folder.file);
+                let peer = new.peer.clone();
+                let record = change.get(&key)?.unwrap_or(new);
+                change.put(key, &InboxFolder { peer, merged_at: mark.counter, ..record });
+            }
             Ok(())
         })
     }
 
-    pub(crate) fn pruned_folder(
+    pub(crate) fn inbox_folder(
         &self,
         folder: &ReceivedFolder,
-    ) -> Result<Option<PrunedFolder>, CourierStoreError> {
-        self.get(&keys::pruned_folder(&folder.carrier, &folder.file))
+    ) -> Result<Option<InboxFolder>, CourierStoreError> {
+        self.get(&keys::inbox_folder(&folder.carrier, &folder.file))
     }
 
-    pub(crate) fn pruned_folders(
+    pub(crate) fn inbox_folders(
         &self,
-    ) -> Result<Vec<(ReceivedFolder, PrunedFolder)>, CourierStoreError> {
-        pruned_folders_in(&self.database)
+    ) -> Result<Vec<(ReceivedFolder, InboxFolder)>, CourierStoreError> {
+        inbox_folders_in(&self.database)
     }
 
     /// Changes the record of a folder, or sets a new one.
-    pub(crate) fn update_pruned_folder(
+    pub(crate) fn update_inbox_folder(
         &self,
         folder: &ReceivedFolder,
-        update: impl FnOnce(&mut Option<PrunedFolder>),
+        update: impl FnOnce(&mut Option<InboxFolder>),
     ) -> Result<(), CourierStoreError> {
-        let key = keys::pruned_folder(&folder.carrier, &folder.file);
+        let key = keys::inbox_folder(&folder.carrier, &folder.file);
         self.revise(|change| {
-            let former: Option<PrunedFolder> = change.get(&key)?;
+            let former: Option<InboxFolder> = change.get(&key)?;
             let mut record = former.clone();
             update(&mut record);
             if let Some(record) = record.filter(|record| Some(record) != former.as_ref()) {
@@ -210,11 +231,11 @@ impl CourierStore {
     }
 }
 
-fn pruned_folders_in(
+fn inbox_folders_in(
     database: &Database,
-) -> Result<Vec<(ReceivedFolder, PrunedFolder)>, CourierStoreError> {
+) -> Result<Vec<(ReceivedFolder, InboxFolder)>, CourierStoreError> {
     let mut folders = Vec::new();
-    for pair in database.prefixed(&[keys::PRUNED_FOLDER]) {
+    for pair in database.prefixed(&[keys::INBOX_FOLDER]) {
         let (key, value) = pair?;
         let Some((carrier, file)) = keys::carrier_and_file_in(&key) else { continue };
         folders.push((ReceivedFolder { carrier, file }, decode(database, &value)?));
@@ -251,19 +272,25 @@ pub(super) fn inbox_losses(
     };
     let has_mark = paths.into_iter().flatten().any(is_marked);
     let mut losses = Vec::new();
-    for (folder, record) in pruned_folders_in(database)? {
+    for (folder, record) in inbox_folders_in(database)? {
         let increments = increments_in(database, &folder)?;
-        let is_repaired = increments.last().is_some_and(|(it, _)| it.span.last > record.lost_up_to);
-        let mut lost = if is_repaired { 0 } else { record.lost_files };
-        if !has_mark || matches!(record.doubt, Some(InboxDoubt::Lost(_))) {
-            let mut history = history_of(directory, &increments);
+        let count_missing = |is_removed: fn(IncrementContent) -> bool| {
+            let mut history = history_of(directory, &increments, is_removed);
             let missing_at = |path: &Path| {
                 let copies = |it| InboxCopies::new(it, record.peer.as_str(), &record.name);
                 history.use_inbox(open(path).ok().map(copies));
-                let MissingFiles { paths, .. } = history.missing_files();
-                paths.len() as u64
+                history.missing_files().paths.len() as u64
             };
-            lost += paths.into_iter().flatten().map(missing_at).min().unwrap_or(0);
+            paths.into_iter().flatten().map(missing_at).min().unwrap_or(0)
+        };
+        let mut lost = 0;
+        let is_repaired = increments.last().is_some_and(|(it, _)| it.span.last > record.lost_up_to);
+        if !is_repaired && record.lost_files > 0 {
+            // The files may be back, with a drive that was not mounted.
+            lost += record.lost_files.min(count_missing(|_| false));
+        }
+        if !has_mark || record.doubt >= Some(InboxDoubt::Lost(0)) {
+            lost += count_missing(|content| content == IncrementContent::Removed);
         }
         if lost > 0 {
             let remedy = "`node courier prune --force` gives them up";
@@ -276,11 +303,13 @@ pub(super) fn inbox_losses(
 fn history_of(
     directory: &Path,
     increments: &[(StoredIncrement, IncrementContent)],
+    is_removed: fn(IncrementContent) -> bool,
 ) -> FolderHistory {
     let mut history = FolderHistory::default();
-    for (increment, content) in increments {
-        let path = StoredIncrement::path_in(directory, &increment.bundle, increment.is_pruned);
-        history.add(increment.span.last, path, *content);
+    for &(StoredIncrement { span, bundle, is_pruned, .. }, content) in increments {
+        let is_expected = is_pruned && !is_removed(content);
+        let content = if is_expected { IncrementContent::InInbox } else { content };
+        history.add(span.last, StoredIncrement::path_in(directory, &bundle, is_pruned), content);
     }
     history
 }
