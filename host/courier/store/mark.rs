@@ -26,8 +26,8 @@ use crate::storage::{Database, if_exists};
 /// Limit on the recorded path of the inbox, which must fit a record.
 const PATH_BYTES_MAX: usize = 3 << 10;
 
-/// More than a counter has.
-const MARK_BYTES_MAX: u64 = 64;
+/// More than a counter and its padding have.
+const MARK_BYTES_MAX: u64 = 512;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboxMark {
@@ -88,7 +88,9 @@ impl InboxMark {
 
     pub fn write(&self, inbox: &PinnedDirectory) -> io::Result<()> {
         let path = self.file_in(inbox);
-        private_file::replace(&path, format!("{}\n", self.counter).as_bytes())?;
+        // rsync skips a file that has the same length and second, so the length changes too.
+        let padding = " ".repeat((self.counter % 256) as usize);
+        private_file::replace(&path, format!("{}{padding}\n", self.counter).as_bytes())?;
         // Another user may back the inbox up. FAT has no modes.
         let _ = std::fs::set_permissions(path, PermissionsExt::from_mode(0o644));
         Ok(())

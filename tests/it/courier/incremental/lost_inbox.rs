@@ -35,7 +35,11 @@ impl FolderPair {
 
 #[test]
 fn a_lost_inbox_is_reported_and_the_next_send_repairs_it() {
-    for (loss, files) in [("rm -r in", 2), ("rm -r in; mkdir in", 2), ("rm -r in; mv in.old in", 1)]
+    // The last copy skips the files that have kept their length, as rsync does within a second.
+    let by_length = "rm in/alice/field/b; m=$(ls -A in | grep mark); \
+        [ $(wc -c < in/$m) = $(wc -c < in.old/$m) ] || cp in.old/$m in";
+    for (loss, files) in
+        [("rm -r in", 2), ("rm -r in; mkdir in", 2), ("rm -r in; mv in.old in", 1), (by_length, 1)]
     {
         let pair = FolderPair::pruned();
         pair.shell(loss);
