@@ -34,7 +34,7 @@ struct Pruning<'a, F> {
     has_advanced: bool,
     /// The digests of the files that stay in the inbox.
     copies: HashSet<Digest>,
-    /// What must stay of each folder, given these copies.
+    /// The content that must stay of each folder, given these copies.
     retained: HashMap<ReceivedFolder, FolderRetention>,
     totals: PruneTotals,
     reply: F,

@@ -1,5 +1,5 @@
-//! What the merges of a folder have written to the inbox. The manifests have all of it, so this is
-//! an index in memory, and each file is checked before it is used.
+//! The files that the merges of a folder have written to the inbox. The manifests list them all, so
+//! this is an index in memory, and each file is checked before it is used.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::os::unix::ffi::OsStrExt as _;

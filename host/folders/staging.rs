@@ -24,7 +24,7 @@ pub struct StagingArea<'a> {
     heirs: HashMap<Inheritance, (TempDir, PinnedDirectory)>,
 }
 
-/// What a new file gets from its directory.
+/// The access rights that a new file gets from its directory.
 #[derive(PartialEq, Eq, Hash)]
 struct Inheritance {
     group: Option<u32>,
