@@ -183,7 +183,8 @@ impl InputList {
         // Each command fails on these inputs in its own way, and most go on with the others.
         let unreadable = self.files.iter().filter(|file| is_unreadable(&file.source));
         let unreadable = Vec::from_iter(unreadable.map(|file| file.source.display().to_string()));
-        if !unreadable.is_empty() {
+        // Without another input, --exclude is no remedy.
+        if (1..self.files.len()).contains(&unreadable.len()) {
             let names = first_of(&unreadable);
             let rule = "an input that cannot be read fails the command";
             print_error("warning", &format_args!("{names}: {rule}; {UNREADABLE_REMEDY}"));
