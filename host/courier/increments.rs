@@ -136,7 +136,8 @@ impl HeldFolder<'_> {
         content: IncrementContent,
     ) -> Result<(), CourierStoreError> {
         let records = &mut *self.records;
-        let (span, id) = (increment.span, increment.span.last);
+        let span = increment.span;
+        let id = span.last;
         let earlier = records.increments.range(..id).next_back().map(|(earlier, _)| *earlier);
         let later = records.increments.range(id..).next().map(|(_, later)| later.span);
         // The sender of an increment did not know the earlier ones within its span.
@@ -148,6 +149,7 @@ impl HeldFolder<'_> {
             records.report.add_removed(span);
         }
         records.history.add(id, self.courier.store.path_of(&increment), content);
+        records.history.set_state(id, increment.state);
         if let Some(arrived) = &mut records.arrived {
             arrived.insert(id);
         }
@@ -182,6 +184,7 @@ impl HeldFolder<'_> {
         let Some(increment) = self.records.increments.get_mut(&id) else { return Ok(()) };
         self.courier.store.update_increment(&self.folder, increment.span, &update)?;
         update(increment);
+        self.records.history.set_state(id, increment.state);
         if increment.state == IncrementState::Complete {
             self.records.incomplete.remove(&id);
         }

@@ -7,7 +7,7 @@
 //!
 //! A file may also have moved within `PEER/`, or to `.kept/PEER/`. Its digest identifies it.
 
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
 use std::io;
@@ -44,7 +44,7 @@ pub struct InboxCopies {
 struct FoundFiles {
     /// Only whole files count. With an edited file, a peer could test guesses of single bytes.
     by_digest: HashMap<Digest, PathBuf>,
-    hashed: HashSet<PathBuf>,
+    by_path: HashMap<PathBuf, Option<Digest>>,
     /// The peer's other files by length and name, after the first search.
     unhashed: Option<BTreeSet<(u64, OsString, PathBuf)>>,
     parts: HashMap<u64, CopiedExtents>,
@@ -70,11 +70,15 @@ impl InboxCopies {
     }
 
     pub(crate) fn is_in_place(&mut self, file: &CopiedFile) -> bool {
-        self.is_at(self.place_of(file), file.digest)
+        self.digest_at(self.place_of(file)) == Some(file.digest)
     }
 
-    /// Looks for a file among all of its length, and first among those of its name.
+    /// Looks for a file among all of its length, and first among those of its name. A guess
+    /// is not sought, because the result would tell the peer about the receiver's own files.
     pub(crate) fn search(&mut self, file: &CopiedFile) -> bool {
+        if !file.is_verified {
+            return false;
+        }
         let mut unhashed = self.found.unhashed.take().unwrap_or_else(|| self.files_of_peer());
         let name = file.path.file_name().unwrap_or_default();
         while !self.found.by_digest.contains_key(&file.digest) {
@@ -83,7 +87,7 @@ impl InboxCopies {
             let next = namesake.or(from(OsString::new())).filter(|it| it.0 == file.bytes);
             let Some(next) = next.cloned() else { break };
             unhashed.remove(&next);
-            self.is_at(next.2, file.digest);
+            self.digest_at(next.2);
         }
         self.found.unhashed = Some(unhashed);
         self.found.by_digest.contains_key(&file.digest)
@@ -92,7 +96,9 @@ impl InboxCopies {
     /// Returns an intact part that has the content of the increment `id` from `offset` on.
     pub(crate) fn part_at(&mut self, id: u64, offset: u64) -> Option<CopiedRange> {
         let parts = self.found.parts.remove(&id).unwrap_or_else(|| self.parts_of(id));
-        let part = parts.at(id, offset).find(|it| self.is_at(it.file.path.clone(), it.file.digest));
+        let is_intact =
+            |it: &CopiedRange| self.digest_at(it.file.path.clone()) == Some(it.file.digest);
+        let part = parts.at(id, offset).find(is_intact);
         self.found.parts.insert(id, parts);
         part
     }
@@ -133,15 +139,15 @@ impl InboxCopies {
         [VERSIONS, &self.peer, &self.folder, &id.to_string()].iter().collect()
     }
 
-    /// Returns whether a file with this digest is known, after reading `path` if necessary.
-    fn is_at(&mut self, path: PathBuf, digest: Digest) -> bool {
-        if !self.found.by_digest.contains_key(&digest)
-            && self.found.hashed.insert(path.clone())
-            && let Ok(found) = self.open(&path).and_then(|mut file| digest_of(&mut file))
-        {
-            self.found.by_digest.insert(found, path);
+    /// Reads each file only once.
+    fn digest_at(&mut self, path: PathBuf) -> Option<Digest> {
+        if let Some(digest) = self.found.by_path.get(&path) {
+            return *digest;
         }
-        self.found.by_digest.contains_key(&digest)
+        let digest = self.open(&path).and_then(|mut file| digest_of(&mut file)).ok();
+        self.found.by_digest.extend(digest.map(|digest| (digest, path.clone())));
+        self.found.by_path.insert(path, digest);
+        digest
     }
 
     fn open(&self, path: &Path) -> io::Result<File> {
@@ -159,7 +165,14 @@ impl InboxCopies {
             {
                 let extents = vec![(ContentExtent { increment, offset, bytes: length }, 0)];
                 let version = version_id(&path, digest);
-                let part = CopiedFile { path, digest, bytes, modified_ns: None, extents };
+                let part = CopiedFile {
+                    path,
+                    digest,
+                    bytes,
+                    modified_ns: None,
+                    is_verified: true,
+                    extents,
+                };
                 parts.insert(version, &Arc::new(part));
             }
         }

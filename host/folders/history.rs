@@ -24,6 +24,8 @@ pub struct FolderHistory {
     pruned: BTreeMap<u64, IncrementContent>,
     /// The increments that are not wholly in the inbox.
     unmerged: BTreeMap<u64, MergedEntries>,
+    /// The increments whose files were not all read.
+    unverified: BTreeSet<u64>,
     /// Built when it is first needed.
     index: Option<MergedFiles>,
     pub(crate) inbox: Option<InboxCopies>,
@@ -82,6 +84,14 @@ impl FolderHistory {
         match merged {
             Some(merged) => self.unmerged.insert(id, merged),
             None => self.unmerged.remove(&id),
+        };
+    }
+
+    /// Records the state of an increment, which otherwise counts as complete.
+    pub fn set_state(&mut self, id: u64, state: IncrementState) {
+        match state {
+            IncrementState::Complete => self.unverified.remove(&id),
+            _ => self.unverified.insert(id),
         };
     }
 
@@ -271,7 +281,7 @@ impl FolderHistory {
         if let Some(index) = &mut self.index {
             index.add_manifest(manifest);
             for entry in entries {
-                index.add(entry, |id| self.pruned.contains_key(&id));
+                index.add(entry, true, |id| self.pruned.contains_key(&id));
             }
         }
         if let Some(inbox) = &mut self.inbox {
@@ -294,9 +304,11 @@ impl FolderHistory {
         for manifest in self.files.keys().filter_map(|id| self.manifest(*id).ok()) {
             index.add_manifest(&manifest);
             let merged = self.merged(manifest.head.span.last);
+            // An entry that a later one has ended counts as merged without being read.
+            let is_verified = !self.unverified.contains(&manifest.head.span.last);
             for (at, entry) in manifest.entries.iter().enumerate() {
                 if merged.is_none_or(|merged| merged.has(at)) {
-                    index.add(entry, |id| self.is_pruned(id));
+                    index.add(entry, is_verified, |id| self.is_pruned(id));
                 }
             }
         }

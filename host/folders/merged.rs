@@ -61,6 +61,8 @@ pub struct CopiedFile {
     pub digest: Digest,
     pub bytes: u64,
     pub modified_ns: Option<i64>,
+    /// False if the digest may be a peer's guess of a file that it does not have.
+    pub is_verified: bool,
     /// Each pruned extent, with its position in the file.
     pub extents: Vec<(ContentExtent, u64)>,
 }
@@ -78,7 +80,7 @@ impl MergedFiles {
         }
     }
 
-    pub fn add(&mut self, entry: &FolderEntry, is_pruned: impl Fn(u64) -> bool) {
+    pub fn add(&mut self, entry: &FolderEntry, is_verified: bool, is_pruned: impl Fn(u64) -> bool) {
         let Some(digest) = entry.item().and_then(FolderItem::digest) else { return };
         let version = version_id(entry.path(), digest);
         self.remove(&version);
@@ -94,6 +96,7 @@ impl MergedFiles {
             digest,
             bytes: 0,
             modified_ns: attributes.modified_ns,
+            is_verified,
             extents: Vec::new(),
         };
         for extent in &entry.extents {

@@ -178,6 +178,22 @@ fn a_part_of_the_content_is_needed_until_it_has_a_copy() {
     assert_eq!(history.retention(&[digest].into(), false).unwrap().needed, [].into());
 }
 
+/// Otherwise a peer could ask for any file of the inbox by its digest.
+#[test]
+fn a_moved_file_is_sought_only_if_its_increment_is_complete() {
+    for (state, missing) in [(IncrementState::Complete, 0), (IncrementState::Lacks(1), 1)] {
+        let (root, mut history) = increment(&[file("a", &[HELLO])]);
+        fs::create_dir_all(root.path().join("peer/field")).unwrap();
+        fs::write(root.path().join("peer/moved"), "hello").unwrap();
+        history.add(ID, root.path().join("increment"), IncrementContent::InInbox);
+        history.set_state(ID, state);
+        let inbox = PinnedDirectory::create_all(root.path()).unwrap();
+        history.use_inbox(Some(InboxCopies::new(inbox, "peer", "field")));
+        assert_eq!(history.missing_files().paths.len(), missing);
+        assert_eq!(history.check(ID).unwrap() == IncrementState::Complete, missing == 0);
+    }
+}
+
 #[test]
 fn a_difference_has_each_missing_byte_once() {
     let bytes_of = |extents: &[ContentExtent]| -> Vec<(u64, u32)> {

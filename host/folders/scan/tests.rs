@@ -120,7 +120,8 @@ impl TestSender {
             }
             Ok(())
         };
-        let (bytes_max, temporary) = (self.increment_bytes_max, self.root.path());
+        let bytes_max = self.increment_bytes_max;
+        let temporary = self.root.path();
         let mut packer =
             IncrementPacker::new("field", self.catalog(), sent, bytes_max, temporary, submit)
                 .unwrap();
