@@ -301,7 +301,8 @@ impl Courier {
         let mut reservation = inbox.space.begin(&directory.root, &peers, peer)?;
         let reserve = |bytes| Ok(reservation.add_entry(bytes)?);
         let mut staging = StagingArea::new(&directory.staging)?;
-        let (attributes, access) = (received.attributes(), self.settings.private_files);
+        let attributes = received.attributes();
+        let access = self.settings.private_files;
         let new = file.extract(staging.like(&place.directory)?, attributes, access, reserve)?;
         Ok(place.fill(&new.path, reservation, self.now_ms())?)
     }

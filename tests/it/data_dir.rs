@@ -15,6 +15,11 @@ use crate::support::{Ran, TestNode, Workplace, wait_until};
 
 const SERVE: &str = "serve --listen 127.0.0.1:0";
 
+/// Runs a command that must fail. A node that starts by mistake would make the test hang.
+fn run_with_deadline(here: &Workplace, line: &str) -> Ran {
+    Ran::of(here.command_after(r#"set -- timeout 60 "$@""#, line.split(' ')))
+}
+
 /// Returns a stopped node with tokens, a deposit, a proof, a task and a receipt.
 fn used() -> Workplace {
     let seller = Seller::started_by(TestNode::start_in);
@@ -52,7 +57,7 @@ fn a_lost_key_ledger_or_config_stops_the_node() {
         let (path, forget) = (here.path("node-data").join(file), format!("fsck --forget {name}"));
         fs::remove_file(&path).unwrap();
         for line in [SERVE, "backup copy", "token new more --permission run --save", SERVE] {
-            here.run(line).is_error(&forget);
+            run_with_deadline(&here, line).is_error(&forget);
         }
         let checked = here.run("fsck");
         assert!(checked.code == 1 && checked.stderr.contains(&forget), "{checked:?}");
@@ -86,7 +91,7 @@ fn fsck_names_damage_and_repairs_it_only_on_request() {
     assert_eq!((repaired.code, repaired.stderr.matches("in full").count()), (0, 3), "{repaired:?}");
 
     // The backup has no second copy of the batches. A lost one of the courier may be a credit.
-    let refused = here.run(&format!("--data-dir copy {SERVE}"));
+    let refused = run_with_deadline(&here, &format!("--data-dir copy {SERVE}"));
     assert!(refused.code == 2 && refused.stderr.contains("courier fsck"), "{refused:?}");
     let repaired = here.run("--data-dir copy fsck --repair");
     assert!(repaired.stderr.contains("a task that was accepted there is gone"), "{repaired:?}");
@@ -121,7 +126,7 @@ fn a_backup_replaces_only_an_unfinished_one() {
     here.run("--data-dir none backup copy").is_error("--data-dir");
     std::os::unix::fs::symlink("unmounted", here.path("node-data/state/models")).unwrap();
     here.run("backup copy").is_error("broken link");
-    here.run(&format!("--data-dir copy {SERVE}")).is_error("unfinished backup");
+    run_with_deadline(&here, &format!("--data-dir copy {SERVE}")).is_error("unfinished backup");
     fs::remove_file(here.path("node-data/state/models")).unwrap();
     here.run("backup copy").output();
     here.run("backup copy").is_error("not empty");

@@ -85,7 +85,8 @@ impl FolderPublisher<'_> {
         held: &mut HeldFolder<'_>,
         id: u64,
     ) -> Result<(), CourierStoreError> {
-        let (courier, carrier) = (held.courier, held.folder.carrier);
+        let courier = held.courier;
+        let carrier = held.folder.carrier;
         let receipt = held.records.increments[&id].receipt;
         let former = held.records.waiting[&id].clone();
         let former = UnpublishedBundle { peer: self.peer.clone(), ..former };
@@ -109,7 +110,8 @@ impl FolderPublisher<'_> {
         }
         let reads_all = before.is_empty() && !waiting.is_overtaken();
 
-        let (peers, name) = (courier.peers(), &manifest.head.name);
+        let peers = courier.peers();
+        let name = &manifest.head.name;
         peers.named(&self.peer).context(NO_PEER)?;
         let marked = self.marked.as_ref().map_err(|error| anyhow!("{error:#}"))?;
         let place = &marked.directory.place(&self.peer, name)?;
@@ -212,7 +214,8 @@ impl MergeSite for InboxSite<'_> {
 
     fn note_conflict(&mut self, path: &Path) {
         let kept = printable(&self.kept.join(path).to_string_lossy());
-        let (peer, path) = (self.place.peer, printable(&path.to_string_lossy()));
+        let peer = self.place.peer;
+        let path = printable(&path.to_string_lossy());
         warn(format_args!(
             "conflict: `{peer}` has changed or deleted `{path}`, which was edited here too; the \
             edit is now `{kept}` in the inbox"

@@ -93,7 +93,8 @@ impl<'a> MarkedInbox<'a> {
         step: u64,
         merged: Option<(ReceivedFolder, InboxFolder)>,
     ) -> anyhow::Result<()> {
-        let (store, root) = (&self.courier.store, &self.directory.root);
+        let store = &self.courier.store;
+        let root = &self.directory.root;
         let found = recorded.read(root).with_context(|| self.cannot_mark())?;
         let mut mark = recorded.clone();
         mark.set_path(&std::path::absolute(&self.location.path)?);

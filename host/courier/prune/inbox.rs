@@ -51,7 +51,9 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
 
     fn prune_kept(&mut self, directory: &Path, peer: &Peer) -> io::Result<()> {
         let PruneArguments { force, dry_run, .. } = self.arguments;
-        let (mut files, mut bytes, mut has_only_copies) = (0, 0, false);
+        let mut files = 0;
+        let mut bytes = 0;
+        let mut has_only_copies = false;
         walk_named(directory, Path::new(""), &mut |path, name, metadata| {
             if metadata.is_dir() {
                 return Ok(());

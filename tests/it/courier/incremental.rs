@@ -167,6 +167,7 @@ fn the_receiver_loses_no_edit_and_no_photo() {
     assert_eq!(pair.bob.text_at(&format!("in/{path}")), "mine");
     assert!(pair.bob.run("list --received").stdout.contains("(conflict: your edit is now `.kept/"));
     wait_until("the log", || pair.node.has_logged(path));
+    assert!(pair.node.get("/courier").text().contains("Conflict: your edit is now"));
 
     pair.bob.here.file(there("wiped"), "mine too");
     pair.deliver("--delete --again --exclude excluded");

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::{SERVE, used};
+use super::{SERVE, run_with_deadline, used};
 use crate::support::{Ran, TestNode, Workplace, root};
 
 const MANIFEST: &str = "0-backup-manifest";
@@ -86,7 +86,7 @@ fn no_command_works_in_a_copy_that_broke_off() {
             "fsck --repair",
             "fsck --forget key",
         ] {
-            here.run(line).is_error(REMEDY);
+            run_with_deadline(&here, line).is_error(REMEDY);
         }
         assert_is_refused(&here, "is missing");
     }

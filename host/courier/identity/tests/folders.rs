@@ -209,7 +209,8 @@ impl FolderModel {
     }
 
     async fn step(&mut self) {
-        let (step, at) = (self.random.below(54), self.random.below(2) as usize);
+        let step = self.random.below(54);
+        let at = self.random.below(2) as usize;
         println!("step {step} at {at}");
         let backup = format!("{}.backup", SIDES[at]);
         match step {
