@@ -54,7 +54,7 @@ use crate::node::{DataDir, DirAccess, LockedDataDir, OpenNotice};
 use crate::sandbox::{FILE_BYTES_MAX, lower_background_thread};
 use crate::storage::RequiredFile;
 use compute_batch::NewFiles;
-use compute_batch::deferred::Deferred;
+use compute_commands::deferred::Deferred;
 
 /// Interval at which a background compiler checks that its data directory still exists.
 const CACHE_CHECK_INTERVAL: Duration = Duration::from_millis(100);

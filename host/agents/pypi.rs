@@ -13,8 +13,8 @@ use zip::ZipArchive;
 
 use self::settings::{IndexSettings, variable};
 use self::tools::{PackageTool, UnknownIndex};
+use compute_base::node_files;
 use compute_base::private_file::{open_regular, read_up_to};
-use compute_batch::files;
 use compute_python_data::Wheel;
 
 /// Longest wheel, and longest page of an index.
@@ -136,7 +136,8 @@ impl WheelSet {
 }
 
 fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
-    files::read_up_to(path, BYTES_MAX).with_context(|| format!("cannot read `{}`", path.display()))
+    node_files::read_up_to(path, BYTES_MAX)
+        .with_context(|| format!("cannot read `{}`", path.display()))
 }
 
 fn sha256(content: &[u8]) -> String {

@@ -13,7 +13,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file::{open_regular, read_shared};
 use compute_base::storage::digest_of;
 use compute_base::text::short_list;
-use compute_batch::files;
+use compute_batch::privacy::is_private;
 
 /// Most names in a short list. The rest is counted.
 pub const LISTED_MAX: usize = 30;
@@ -35,7 +35,7 @@ impl SensitiveFiles {
     /// Examines paths below the canonical `top`, whose own mode does not count.
     pub(crate) fn among<'a>(top: &Path, paths: impl Iterator<Item = &'a String>) -> Self {
         let mut git = GitIgnores::default();
-        let is_private = |path: &&str| files::is_private(&top.join(path));
+        let is_private = |path: &&str| is_private(&top.join(path));
         let mut found = Self::default();
         for path in paths.filter(|path| !path.ends_with('/')) {
             let entry = |cause: &str| (path.clone(), cause.to_owned());

@@ -11,12 +11,12 @@ use futures_util::StreamExt as _;
 use tokio::runtime::Runtime;
 use tokio::time::{MissedTickBehavior, interval_at};
 
-use super::files::read_asset;
 use super::progress::BatchProgress;
 use super::results::{ENDED_EARLY, RunningBatch, make_absolute, run_one};
 use super::session::{BatchClient, Session};
 use super::spool::Spool;
 use super::tree::{self, PackedTree};
+use crate::assets::read_asset;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::process;
@@ -43,6 +43,9 @@ const LEAVE_AFTER: Duration = Duration::from_secs(1);
 
 /// Files that run here for an estimate of the cost.
 const SAMPLE_FILES: usize = 3;
+
+/// Longest asset within a command to the running node.
+const INLINE_BYTES_MAX: usize = 32 << 20;
 
 /// Options of each command that runs a batch.
 #[derive(Args)]
@@ -132,6 +135,29 @@ pub fn assets<'a>(
     assets.map(source).collect()
 }
 
+/// Returns the files of a batch. Those from pipes have copies, of at most `bytes_max` bytes.
+pub fn batch_files(
+    files: &[PathBuf],
+    bytes_max: u64,
+    spool: &mut Spool,
+) -> anyhow::Result<Vec<BatchFile>> {
+    let file = |file: &PathBuf| Ok(BatchFile::new(file.clone(), spool.copy_of(file, bytes_max)?));
+    files.iter().map(file).collect()
+}
+
+/// Writes long assets of a command to files, because the running node reads commands of a limited
+/// length.
+fn shorten(request: &mut BatchRequest, spool: &mut Spool) -> anyhow::Result<()> {
+    for (name, source) in &mut request.assets {
+        let AssetSource::Inline(Binary(bytes)) = source else { continue };
+        if bytes.len() > INLINE_BYTES_MAX {
+            let copy = spool.write(bytes).with_context(|| format!("cannot copy asset `{name}`"))?;
+            *source = AssetSource::File(Binary::of_path(copy));
+        }
+    }
+    Ok(())
+}
+
 /// Executes a batch and reports each result. `spool` has the data from pipes.
 pub fn execute(
     session: &Session,
@@ -167,7 +193,7 @@ pub fn execute(
     };
     if matches!(client, NodeClient::Socket(_)) {
         make_absolute(&mut request)?;
-        spool.shorten(&mut request)?;
+        shorten(&mut request, spool)?;
     }
     runtime.spawn(leave_if_nobody_reads());
     let end = runtime

@@ -16,6 +16,13 @@ use compute_interface::exclude::{
 use compute_interface::terminal::print_error;
 use compute_sandbox::{DEFAULT_INPUT_NAME, is_file_name};
 
+/// Extensions of the audio files in a directory, for `convert` and for speech recognition.
+pub const AUDIO_EXTENSIONS: &[&str] = &[
+    "wav", "wave", "flac", "mp3", "ogg", "oga", "opus", "m4a", "m4b", "aac", "aif", "aiff", "aifc",
+    "caf", "au", "mp2", "mka", "weba", "wma", "ac3", "eac3", "dts", "amr", "ape", "wv", "w64",
+    "spx",
+];
+
 /// Limit on files in one command. More is a mistake, such as the path of the whole disk.
 const FILES_MAX: usize = 1_000_000;
 

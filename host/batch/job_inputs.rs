@@ -3,14 +3,11 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
 use clap::Args;
 
-use crate::session::SliceConfig;
+use crate::assets::open_asset;
 use crate::spool::Spool;
-use crate::{files, tree};
-use compute_base::node_files::NodeFiles;
-use compute_rerun::{JobInputs, SliceSource};
+use crate::tree;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
 use compute_slices::job::{
@@ -117,7 +114,7 @@ impl JobInputArgs {
     pub fn settings(&self, default: Limits) -> anyhow::Result<RunSettings> {
         let assets = self.assets().map(|(name, path)| match name {
             ROOT_TREE => Ok(Asset::new(tree::read(path, None)?.into_bytes())),
-            _ => files::open_asset(name, path),
+            _ => open_asset(name, path),
         });
         let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
         Ok(RunSettings {
@@ -125,29 +122,6 @@ impl JobInputArgs {
             assets: assets.collect::<Result<_, _>>()?,
             limits: self.limits.limits_or(default),
             world: WorldSettings { asset_names, ..self.world.or(WorldSettings::default()) }.into(),
-        })
-    }
-
-    /// Builds the inputs of a job: the slice in `file` with its arguments. Data from a pipe is
-    /// copied into `spool`.
-    pub fn resolve(
-        &self,
-        file: &Path,
-        config: &SliceConfig,
-        spool: &mut Spool,
-    ) -> anyhow::Result<JobInputs> {
-        let settings = self.settings(config.limits)?;
-        let copy = spool.copy_of(file, config.slice_bytes_max)?;
-        let allowed = if copy.is_some() { Ok(()) } else { NodeFiles::default().check_path(file) };
-        let file = std::path::absolute(copy.as_deref().unwrap_or(file))
-            .with_context(|| format!("cannot find `{}`", file.display()))?;
-        std::fs::metadata(&file)
-            .and(allowed)
-            .with_context(|| format!("cannot open slice `{}`", file.display()))?;
-        Ok(JobInputs {
-            slice: SliceSource::File(file),
-            settings,
-            timeout_ms: self.limits.timeout_ms,
         })
     }
 }

@@ -4,14 +4,14 @@
 //! process, and `new_files` writes the results. The modules are in reading order, and each uses
 //! only those above it.
 
-/// Options that are defined when their command is called.
-pub mod deferred;
 /// Files that commands have written.
 mod made_files;
 mod session;
 /// Notes about files in a directory that a command skips.
 pub mod left_out;
-pub mod files;
+pub mod privacy;
+pub mod output_directory;
+pub mod assets;
 pub mod inputs;
 pub mod earlier_results;
 pub mod result_names;
@@ -34,7 +34,7 @@ mod execute;
 pub use compute_remote::{EstimatedWork, WorkSample};
 
 pub use self::execute::{
-    BatchArgs, BatchReporter, assets, execute, of_module, of_workload, with_client,
+    BatchArgs, BatchReporter, assets, batch_files, execute, of_module, of_workload, with_client,
     with_local_client, with_step_client,
 };
 pub use self::lists::FileLists;

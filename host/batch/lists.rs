@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use clap::Args;
 
-use super::files::read_up_to;
+use compute_base::node_files::read_up_to;
 use compute_base::text::{NotText, decoded};
 
 /// Longest list: a million names of moderate length.

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 
 use crate::earlier_results::{has_result_extension, warn_of_earlier};
-use crate::files::{fold_case, make_output_directory};
 use crate::inputs::{InputFile, absolute};
+use crate::output_directory::{fold_case, make_output_directory};
 
 /// The place of each input's result in an output directory.
 pub struct ResultPlaces {

@@ -9,12 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail};
 use tempfile::NamedTempFile;
 
-use compute_base::binary::Binary;
 use compute_base::node_files::NodeFiles;
-use compute_slices::batch::{AssetSource, BatchFile, BatchRequest};
-
-/// Longest asset within a command to the running node.
-const INLINE_BYTES_MAX: usize = 32 << 20;
 
 /// The copies, which are deleted on drop.
 #[derive(Default)]
@@ -24,39 +19,22 @@ pub struct Spool {
 }
 
 impl Spool {
-    /// Writes long assets of a command to files, because the running node reads commands of a
-    /// limited length.
-    pub fn shorten(&mut self, request: &mut BatchRequest) -> anyhow::Result<()> {
-        for (name, source) in &mut request.assets {
-            let AssetSource::Inline(Binary(bytes)) = source else { continue };
-            if bytes.len() > INLINE_BYTES_MAX {
-                let copy = copied(&mut bytes.as_slice(), u64::MAX);
-                let copy = copy.with_context(|| format!("cannot copy asset `{name}`"))?;
-                *source = AssetSource::File(Binary::of_path(copy.path().to_owned()));
-                self.copies.push(copy);
-            }
-        }
-        Ok(())
-    }
-
     /// Creates an empty slice, for a guest that does not read it.
     pub fn empty(&mut self) -> anyhow::Result<PathBuf> {
         self.keep(&[])
     }
 
     /// Keeps bytes in a file.
-    pub fn keep(&mut self, mut bytes: &[u8]) -> anyhow::Result<PathBuf> {
-        let copy = copied(&mut bytes, u64::MAX).context("cannot write a temporary file")?;
+    pub fn keep(&mut self, bytes: &[u8]) -> anyhow::Result<PathBuf> {
+        self.write(bytes).context("cannot write a temporary file")
+    }
+
+    /// Does the same for a caller that names the bytes in its error.
+    pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<PathBuf> {
+        let copy = copied(&mut bytes, u64::MAX)?;
         let path = copy.path().to_owned();
         self.copies.push(copy);
         Ok(path)
-    }
-
-    /// Returns the files of a batch. Those from pipes have copies, of at most `bytes_max` bytes.
-    pub fn batch(&mut self, files: &[PathBuf], bytes_max: u64) -> anyhow::Result<Vec<BatchFile>> {
-        let file =
-            |file: &PathBuf| Ok(BatchFile::new(file.clone(), self.copy_of(file, bytes_max)?));
-        files.iter().map(file).collect()
     }
 
     /// Returns the paths, with a copy in the place of each pipe.

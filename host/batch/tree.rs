@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 
-use super::files;
 use super::left_out::LeftOut;
 use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::{self, ArchivedData, NodeFiles};
+use compute_base::node_files::{read_input, read_up_to};
+use compute_interface::exclude::is_system_file;
 use compute_layout::paths::is_of_system;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{
@@ -23,7 +24,7 @@ use compute_slices::job::COPIED_BYTES_MAX;
 /// First bytes of data that gzip has compressed.
 const GZIP: &[u8] = b"\x1f\x8b";
 
-/// The entries that earlier releases have skipped: all of [`files::is_system_file`] but an empty
+/// The entries that earlier releases have skipped: all of [`is_system_file`] but an empty
 /// `lost+found`, and at first none.
 const FORMER_SKIPS: [fn(&Path) -> bool; 2] =
     [|path| path.file_name().is_some_and(is_of_system), |_| false];
@@ -48,7 +49,7 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
     let context = || format!("cannot read the tree `{}`", path.display());
     let mut left_out = LeftOut::default();
     let tree = if path.is_dir() {
-        let packed = pack(path, files::is_system_file, &mut left_out).map_err(with_remedy);
+        let packed = pack(path, is_system_file, &mut left_out).map_err(with_remedy);
         let is_other = |packed: &Vec<u8>| named.is_some_and(|named| named != Digest::of(packed));
         match packed {
             Ok(packed) if is_other(&packed) => {
@@ -60,7 +61,7 @@ pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
         }
         .map(PackedTree::Made)
     } else {
-        let bytes = files::read_up_to(path, COPIED_BYTES_MAX).with_context(context)?;
+        let bytes = read_up_to(path, COPIED_BYTES_MAX).with_context(context)?;
         if named == Some(Digest::of(&bytes)) {
             return Ok(PackedTree::AsFound(bytes));
         }
@@ -155,7 +156,7 @@ fn pack(top: &Path, skips: fn(&Path) -> bool, left_out: &mut LeftOut) -> anyhow:
                 target.and_then(|target| archive.link(name, target.as_os_str().as_bytes()))
             } else if kind.is_file() {
                 let left = COPIED_BYTES_MAX.saturating_sub(archive.destination().len() as u64);
-                let bytes = files::read_input(&entry.path(), left, &nodes);
+                let bytes = read_input(&entry.path(), left, &nodes);
                 bytes.and_then(|bytes| archive.file(name, &bytes))
             } else {
                 left_out.special.push(path.display().to_string());

@@ -9,7 +9,7 @@ use std::ffi::OsStr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use super::files;
+use crate::output_directory::{fold_case, is_case_sensitive};
 
 /// Files that a command has read or written.
 pub struct UsedFiles {
@@ -23,7 +23,7 @@ pub struct UsedFiles {
 
 impl Default for UsedFiles {
     fn default() -> Self {
-        let is_case_sensitive = |path: &Path| files::is_case_sensitive(path).unwrap_or(true);
+        let is_case_sensitive = |path: &Path| is_case_sensitive(path).unwrap_or(true);
         Self { is_case_sensitive, ids: HashMap::new(), names: HashSet::new() }
     }
 }
@@ -53,7 +53,7 @@ impl UsedFiles {
 
     fn name_of(path: &Path) -> Option<([u64; 2], String)> {
         let name = path.file_name().and_then(OsStr::to_str)?;
-        Some((id_of(directory_of(path))?, files::fold_case(name)))
+        Some((id_of(directory_of(path))?, fold_case(name)))
     }
 }
 

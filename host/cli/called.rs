@@ -12,7 +12,7 @@ use super::detached::DetachedValue;
 use super::{Cli, help, nodejs, suggestion, url_paths};
 use crate::base::program::{self, NODE, named};
 use crate::interface::terminal::{ExitStatus, print_error};
-use compute_batch::deferred::deferring;
+use compute_commands::deferred::deferring;
 
 /// Data directory of `node`, below the current one.
 const LOCAL_DATA: &str = "node-data";

@@ -16,7 +16,7 @@ use crate::interface::table::ListWriter;
 use crate::interface::terminal::note_missing_node;
 use crate::key::PublicKey;
 use crate::node::DataDir;
-use compute_batch::files::read_up_to;
+use compute_base::node_files::read_up_to;
 
 /// Longest file with a token or with certificates.
 const TEXT_BYTES_MAX: u64 = 1 << 20;

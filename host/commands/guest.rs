@@ -9,9 +9,11 @@ use super::print_error;
 use compute_agents::known::KnownProgram;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_batch::{Session, files};
+use compute_base::node_files::{NodeFiles, read_up_to};
+use compute_batch::job_inputs::JobInputArgs;
+use compute_batch::{Session, SliceConfig, Spool};
 use compute_remote::modules::ShowModule;
-use compute_rerun::{GuestError, GuestReader, NamedGuest, Verifier};
+use compute_rerun::{GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verifier};
 use compute_sandbox::{
     ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
     THIS_PROGRAM, format_of,
@@ -222,6 +224,24 @@ pub fn default_name(file_name: &str) -> Result<ModuleName, String> {
 
 /// Reads a module in any format.
 pub fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
-    files::read_up_to(file, READ_BYTES_MAX)
-        .with_context(|| format!("cannot read `{}`", file.display()))
+    read_up_to(file, READ_BYTES_MAX).with_context(|| format!("cannot read `{}`", file.display()))
+}
+
+/// Builds the inputs of a job: the slice in `file` with its arguments. Data from a pipe is copied
+/// into `spool`.
+pub fn job_inputs(
+    args: &JobInputArgs,
+    file: &Path,
+    config: &SliceConfig,
+    spool: &mut Spool,
+) -> anyhow::Result<JobInputs> {
+    let settings = args.settings(config.limits)?;
+    let copy = spool.copy_of(file, config.slice_bytes_max)?;
+    let allowed = if copy.is_some() { Ok(()) } else { NodeFiles::default().check_path(file) };
+    let file = std::path::absolute(copy.as_deref().unwrap_or(file))
+        .with_context(|| format!("cannot find `{}`", file.display()))?;
+    std::fs::metadata(&file)
+        .and(allowed)
+        .with_context(|| format!("cannot open slice `{}`", file.display()))?;
+    Ok(JobInputs { slice: SliceSource::File(file), settings, timeout_ms: args.limits.timeout_ms })
 }

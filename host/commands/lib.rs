@@ -2,6 +2,8 @@
 //! and the others. `infer` and `model` come from `compute_models`, and `convert` from
 //! `compute_media`. The modules are in reading order, and each uses only those above it.
 
+/// Options that are defined when their command is called.
+pub mod deferred;
 mod engines;
 mod waiting;
 /// The gate's report on a module, for people and programs.
@@ -31,7 +33,6 @@ pub mod account;
 use clap::{Args, Subcommand};
 use compute_base::text::printable;
 use compute_batch::Session;
-use compute_batch::deferred::Deferred;
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
 use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand};
@@ -41,6 +42,7 @@ use compute_slices::runs::RetryRun;
 pub use compute_verifier::{SEARCH_COMMAND, nodejs, serve_search};
 
 use self::compare::CompareArgs;
+use self::deferred::Deferred;
 use self::mcp::{MCP_EXAMPLES, McpArgs};
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
 use self::place::Placed;

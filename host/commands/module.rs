@@ -244,7 +244,7 @@ fn profile(
     let config = session.node.config()?;
     let guest = guest::meter(&guest::reader(session)?, MeterFor::Profiles, module)?;
     let mut spool = Spool::default();
-    let inputs = inputs.resolve(file, &config, &mut spool)?;
+    let inputs = guest::job_inputs(inputs, file, &config, &mut spool)?;
     let profiled = while_showing("running", || {
         compute_rerun::profile(&guest::verifier(session), &guest, &inputs)
     });

@@ -27,6 +27,7 @@ use super::{ExitStatus, print_error, runtime};
 use compute_agents::known::{PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::binary::Binary;
+use compute_batch::batch_files;
 use compute_batch::earlier_results::skip_results;
 use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
 use compute_batch::job_inputs::JobInputArgs;
@@ -214,7 +215,8 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         anyhow::bail!("--id names one slice, but {} are given", files.len());
     }
     let mut spool = Spool::default();
-    let mut slices = spool.batch(&sources_of(&files), session.node.config()?.slice_bytes_max)?;
+    let mut slices =
+        batch_files(&sources_of(&files), session.node.config()?.slice_bytes_max, &mut spool)?;
     for (slice, file) in slices.iter_mut().zip(&files) {
         slice.input_name = step.sees_file_names().then(|| file.guest_name.clone());
     }

@@ -10,7 +10,8 @@ use super::{ExitStatus, guest, print_error, print_one};
 use compute_agents::packages::PackageTree;
 use compute_agents::{Runtimes, StepLimits, StoredRuntime};
 use compute_base::digest::Digest;
-use compute_batch::{Session, files, tree};
+use compute_base::node_files::read_up_to;
+use compute_batch::{Session, tree};
 use compute_interface::table::Heading::Text;
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::note_missing_node;
@@ -126,7 +127,7 @@ fn add(
     let (mut runtime, mut root) = base(args, runtimes, session)?;
     let mut tree = PackageTree::of(&root).context("cannot read the root tree")?;
     for path in &args.wheels {
-        let wheel = files::read_up_to(path, COPIED_BYTES_MAX).map_err(anyhow::Error::from);
+        let wheel = read_up_to(path, COPIED_BYTES_MAX).map_err(anyhow::Error::from);
         let package = wheel.and_then(|wheel| tree.add(&wheel));
         match package.with_context(|| format!("cannot add `{}`", path.display()))? {
             Some(names) => runtime.packages.extend(names),

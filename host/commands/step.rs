@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use compute_agents::known::{KnownProgram, PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime, python_data};
+use compute_batch::Session;
+use compute_batch::assets::read_asset;
 use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{Session, files};
 use compute_sandbox::OutputSource;
 use compute_slices::modules::ModuleName;
 use compute_slices::runner::RunResult;
@@ -99,7 +100,7 @@ fn suits_plain_python(script: &Path, session: &Session) -> anyhow::Result<bool> 
 
 /// Returns the text of a script, or nothing for a pipe, which can be read only once.
 fn text_of(script: &Path) -> String {
-    let text = script.is_file().then(|| files::read_asset("script", script).ok()).flatten();
+    let text = script.is_file().then(|| read_asset("script", script).ok()).flatten();
     String::from_utf8_lossy(&text.unwrap_or_default()).into_owned()
 }
 

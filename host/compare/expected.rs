@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_base::node_files::read_up_to;
 use compute_batch::inputs::{InputFilter, WantedFiles, is_hidden, path_ends};
-use compute_batch::{files, tree};
+use compute_batch::tree;
+use compute_interface::exclude::is_system_file;
 use compute_proof::{JSON_BYTES_MAX, Job, SliceProof};
 use compute_rerun::{ChangedFile, FileChange};
 use compute_sandbox::digest::Digest;
@@ -159,7 +161,7 @@ impl ExpectedResults {
             result.output = result.files.remove(PRINTED);
             result.known_files = KnownFiles::OutputTree;
         } else if path.exists() || proof.as_ref().is_none_or(|proof| proof.output().bytes > 0) {
-            let bytes = files::read_up_to(&path, OUTPUT_BYTES_MAX);
+            let bytes = read_up_to(&path, OUTPUT_BYTES_MAX);
             result.output = Some(written(bytes.with_context(|| unreadable(&path))?));
         }
         if let Some(proof) = &proof {
@@ -193,7 +195,7 @@ fn proof_beside(output: &Path) -> anyhow::Result<Option<SliceProof>> {
     if !path.exists() {
         return Ok(None);
     }
-    let read = || anyhow::Ok(SliceProof::read(&files::read_up_to(&path, JSON_BYTES_MAX as u64)?)?);
+    let read = || anyhow::Ok(SliceProof::read(&read_up_to(&path, JSON_BYTES_MAX as u64)?)?);
     read().map(Some).with_context(|| unreadable(&path))
 }
 
@@ -204,7 +206,7 @@ fn is_proven(path: &Path, result: &GuestResult, proof: &SliceProof) -> anyhow::R
     }
     let time_s = proof.job().world.time_unix_ms / 1_000;
     let digest = |skips| tree::digest_of_output(vec![(Vec::new(), path.to_owned())], time_s, skips);
-    Ok(digest(|_| false)? == proven || digest(files::is_system_file)? == proven)
+    Ok(digest(|_| false)? == proven || digest(is_system_file)? == proven)
 }
 
 fn add_claim(result: &mut GuestResult, proof: &SliceProof) -> anyhow::Result<()> {

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
+use compute_base::node_files::read_up_to;
 use compute_base::program;
 use compute_base::text::shell_word;
-use compute_batch::files;
 use compute_batch::inputs::InputFile;
 use compute_rerun::{
     Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
@@ -51,7 +51,7 @@ impl ComparedInput {
 
     pub fn read(&self, bytes_max: u64) -> std::io::Result<Vec<u8>> {
         match &self.slice {
-            SliceSource::File(path) => files::read_up_to(path, bytes_max),
+            SliceSource::File(path) => read_up_to(path, bytes_max),
             SliceSource::Bytes(bytes) => Ok(bytes.to_vec()),
         }
     }

@@ -19,8 +19,9 @@ pub use self::names::of as output_names;
 use self::targets::{NewFile, Source, Sources};
 use self::videos::NewVideo;
 use compute_base::digest::Digest;
-use compute_batch::files::make_output_directory;
+use compute_batch::batch_files;
 use compute_batch::inputs::InputFilter;
+use compute_batch::output_directory::make_output_directory;
 use compute_batch::{
     self as batch, BatchArgs, BatchProgress, BatchReporter, FileEnd, FileLists, FilesSummary,
     NewFiles, Session, Spool,
@@ -118,7 +119,7 @@ pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStat
     }
     let mut reporter = ConvertReporter::new(args, sources, new_files, to_stdout);
     let mut spool = Spool::default();
-    let mut old = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
+    let mut old = batch_files(&files, session.node.config()?.slice_bytes_max, &mut spool)?;
     for (file, source) in old.iter_mut().zip(reporter.sources.iter()) {
         file.known_output = reporter.existing(source);
     }

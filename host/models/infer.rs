@@ -18,9 +18,10 @@ use crate::model::{self, Model};
 use crate::store::Models;
 use crate::transformers::ModelKind;
 use compute_base::quantity::counts;
-use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
+use compute_batch::batch_files;
+use compute_batch::inputs::{AUDIO_EXTENSIONS, InputFile, InputFilter, WantedFiles, sources_of};
 use compute_batch::result_names::ResultPlaces;
-use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool, files};
+use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool};
 use compute_interface::terminal::ExitStatus;
 use compute_slices::batch::BatchRequest;
 use compute_slices::job::LimitsChoice;
@@ -124,7 +125,7 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
     let (model, on_remote) = args.model(session)?;
     let extensions = match model.kind {
         _ if args.is_table() => TABLES,
-        Some(ModelKind::Transcriber) => files::AUDIO_EXTENSIONS,
+        Some(ModelKind::Transcriber) => AUDIO_EXTENSIONS,
         Some(_) => LANGUAGE_INPUTS,
         None if model.has_tokenizer() => ONNX_TEXT_INPUTS,
         None => ONNX_INPUTS,
@@ -149,7 +150,7 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
         NewFiles::new(session.made_files(), read, "choose another directory with --out");
     let mut reporter = InferReporter::new(args, files.len(), places, new_files, &model);
     reporter.check_places(&files)?;
-    let mut inputs = spool.batch(&files, session.node.config()?.slice_bytes_max)?;
+    let mut inputs = batch_files(&files, session.node.config()?.slice_bytes_max, &mut spool)?;
     for (input, file) in inputs.iter_mut().zip(&files) {
         input.known_output = reporter.existing(file).map(|(_, digest)| digest);
     }

@@ -5,6 +5,7 @@ use serde_json::Value;
 
 use crate::model::Model;
 use crate::transformers::ModelKind;
+use compute_batch::batch_files;
 use compute_batch::{self as batch, Session, Spool};
 use compute_slices::batch::BatchRequest;
 
@@ -15,7 +16,7 @@ const REQUEST: &[u8] = br#"{"raw_prompt": "a", "max_tokens": 1}"#;
 pub fn run(model: &Model, session: &Session) -> anyhow::Result<ModelKind> {
     let mut spool = Spool::default();
     let slice = spool.keep(REQUEST)?;
-    let files = spool.batch(&[slice], REQUEST.len() as u64)?;
+    let files = batch_files(&[slice], REQUEST.len() as u64, &mut spool)?;
     let assets = model.assets.iter().map(|(name, path)| (name.as_str(), path.as_path()));
     let request = BatchRequest {
         assets: batch::assets(assets)?,

@@ -14,8 +14,9 @@ use crate::report::fault;
 use compute_agents::known::KnownProgram;
 use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
+use compute_batch::assets::{open_asset, read_asset};
 use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{Session, files, tree};
+use compute_batch::{Session, tree};
 use compute_layout::{JobWording, assets_of, program_name};
 use compute_models::{HubName, Model, Models};
 use compute_proof::{Job, likely_args};
@@ -244,7 +245,7 @@ impl JobParts {
         for (name, path) in self.options(job).assets() {
             let asset = self.open(path, || match name {
                 ROOT_TREE => Ok(Asset::new(tree::read(path, root)?.into_bytes())),
-                _ => files::open_asset(name, path),
+                _ => open_asset(name, path),
             })?;
             assets.push((name.to_owned(), asset.digest()));
         }
@@ -271,7 +272,7 @@ impl JobParts {
             ensure!(!assets.is_empty(), "the proof names no file of `{}`", given.display());
         }
         let open = |(name, path): (String, PathBuf)| {
-            let read = || files::open_asset(&name, &path);
+            let read = || open_asset(&name, &path);
             let asset = self.open(&path, || self.models.asset_at(&path).map_or_else(read, Ok))?;
             Ok((name, asset.digest()))
         };
@@ -291,7 +292,7 @@ impl JobParts {
 
     /// Returns the bytes with this digest, wherever they are.
     pub(crate) fn find(&self, evidence: &Evidence, digest: &Digest) -> Option<Asset> {
-        let packed = |path: &PathBuf| self.open(path, || files::open_asset("", path)).ok();
+        let packed = |path: &PathBuf| self.open(path, || open_asset("", path)).ok();
         let empty = Some(Asset::new([])).filter(|empty| empty.digest() == *digest);
         empty
             .or_else(|| evidence.texts.get(digest).cloned())
@@ -427,7 +428,7 @@ impl JobParts {
             return Ok(given.wasm().to_vec());
         }
         if let Some(path) = self.packed.get(digest) {
-            return files::read_asset("module", path).map_err(fault);
+            return read_asset("module", path).map_err(fault);
         }
         let former = match self.reader.stored().read(digest) {
             Err(StoredError::NotFound(_)) => self.kept.module(digest),

@@ -15,7 +15,7 @@ use crate::outputs::TreeFiles;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport, fault};
 use crate::v8::{V8, recheck_in_v8};
 use compute_base::process::cores;
-use compute_batch::files::read_asset;
+use compute_batch::assets::read_asset;
 use compute_interface::terminal::progress_bar;
 use compute_proof::SliceProof;
 use compute_remote::SampleSize;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use reqwest::Url;
 use toml::{Table, Value};
 
-use compute_batch::files;
+use compute_base::node_files::read_up_to;
 
 /// Longest file of settings; real ones have a few KiB.
 const SETTINGS_BYTES_MAX: u64 = 16 << 20;
@@ -221,5 +221,5 @@ fn system_files(file: &str) -> Vec<PathBuf> {
 }
 
 fn text_of(path: &Path) -> Option<String> {
-    Some(String::from_utf8_lossy(&files::read_up_to(path, SETTINGS_BYTES_MAX).ok()?).into_owned())
+    Some(String::from_utf8_lossy(&read_up_to(path, SETTINGS_BYTES_MAX).ok()?).into_owned())
 }

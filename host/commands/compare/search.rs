@@ -13,10 +13,9 @@ use serde_json::Value;
 
 use super::create_parent;
 use crate::ExitStatus;
-use compute_base::node_files::NodeFiles;
+use compute_base::node_files::{NodeFiles, read_up_to};
 use compute_base::private_file;
 use compute_base::quantity::{count, counts, duration, sizes};
-use compute_batch::files;
 use compute_batch::inputs::{InputFile, InputFilter, NoInputs, WantedFiles};
 use compute_compare::{ComparedInput, Comparison, ComparisonReport};
 use compute_interface::terminal::on_interrupt;
@@ -160,7 +159,7 @@ fn open_corpus(directory: &Path) -> anyhow::Result<Vec<ComparedInput>> {
 /// Never replaces a file. Its name follows from its content, so one that exists is usually equal.
 fn save_input(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     if path.exists() {
-        let is_equal = files::read_up_to(path, bytes.len() as u64).is_ok_and(|it| it == bytes);
+        let is_equal = read_up_to(path, bytes.len() as u64).is_ok_and(|it| it == bytes);
         ensure!(is_equal, "`{}` has been changed; rename it, and search again", path.display());
         return Ok(());
     }

@@ -7,7 +7,8 @@ use anyhow::{Context as _, bail};
 use crate::guest;
 use compute_agents::known::{FetchedProgram, KnownProgram};
 use compute_base::digest::Digest;
-use compute_batch::{Session, files};
+use compute_batch::Session;
+use compute_batch::assets::read_asset;
 use compute_interface::client::BlockingClient;
 use compute_interface::remote::{RemoteName, Remotes};
 use compute_remote::modules as remote;
@@ -53,7 +54,7 @@ fn read_pack(
         let file = parts.packed.get(digest).with_context(|| {
             format!("the pack lacks the {name} {digest}; `node proof pack --complete` includes it")
         })?;
-        files::read_asset(name, file)
+        read_asset(name, file)
     };
     known.assemble(|digest| part("module", digest), |version| part("root tree", &version.root()))
 }

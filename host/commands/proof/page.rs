@@ -17,8 +17,9 @@ use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
 use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, shown_files, shown_page};
 use compute_base::digest::Digest;
+use compute_batch::assets::open_asset;
 use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{NewFiles, Session, Spool, files};
+use compute_batch::{NewFiles, Session, Spool};
 use compute_layout::pack::STATIC_TITLE;
 use compute_slices::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
 use compute_slices::verdict::Verdict;
@@ -241,7 +242,7 @@ fn collect(
     ensure!(!args.shown_only, "--shown-only needs a session; of another result, send the output");
     let proof = AnyProof::read_signed(&held.proof)?;
     for path in &args.assets {
-        let digest = files::open_asset("", path)?.digest();
+        let digest = open_asset("", path)?.digest();
         let is_asset = proof.proofs().iter().any(|proof| proof.job().assets.contains(&digest));
         ensure!(is_asset, "`{}` is no asset of this run", path.display());
         parts.packed.insert(digest, path.clone());

@@ -11,7 +11,8 @@ use crate::waiting::while_showing;
 use crate::{guest, print_error};
 use compute_agents::Runtimes;
 use compute_agents::known::KnownProgram;
-use compute_batch::{Session, files};
+use compute_batch::Session;
+use compute_batch::assets::open_asset;
 use compute_rerun::{
     GuestReader, JobInputs, SliceSource, Verifier, backtrace_of_proof, has_backtrace,
     is_backtrace_quick,
@@ -133,7 +134,7 @@ impl BacktracePrinter {
         };
         match self.runtimes.asset_at(&path) {
             Some(tree) => Ok(tree),
-            None => files::open_asset(name, &path),
+            None => open_asset(name, &path),
         }
     }
 }

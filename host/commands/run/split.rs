@@ -29,9 +29,11 @@ use compute_agents::known::QUICKJS;
 use compute_base::digest::Digest;
 use compute_base::process::cores;
 use compute_base::quantity::{counts, sizes};
+use compute_batch::assets::read_asset;
 use compute_batch::inputs::WantedFiles;
+use compute_batch::output_directory::make_output_directory;
 use compute_batch::result_names::ResultPlaces;
-use compute_batch::{BatchClient, NewContent, NewFiles, Session, WorkSample, files, with_client};
+use compute_batch::{BatchClient, NewContent, NewFiles, Session, WorkSample, with_client};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::is_broken_pipe;
 use compute_layout::ResultLayout;
@@ -129,9 +131,9 @@ pub(super) fn run(
     let steps = || [map].into_iter().chain(&reduce);
     let mut scripts = Vec::new();
     for script in steps().filter_map(|step| step.script.as_ref()).filter(|it| it.is_file()) {
-        scripts.push(files::read_asset("script", script)?);
+        scripts.push(read_asset("script", script)?);
     }
-    files::make_output_directory(out)?;
+    make_output_directory(out)?;
     let keeps_each_result = reduce.is_none() && !args.printer.is_for_stdout();
     let places = keeps_each_result.then(|| result_places(out, &inputs)).transpose()?;
     let mut copies = InputCopies::default();

@@ -9,7 +9,8 @@ use super::DiffArgs;
 use super::guests::guests;
 use super::show::print_verdict_text;
 use crate::{ExitStatus, guest, print};
-use compute_batch::{NewFiles, Session, Spool, files};
+use compute_base::node_files::read_up_to;
+use compute_batch::{NewFiles, Session, Spool};
 use compute_rerun::{DiffSide, TraceFile};
 
 /// Largest trace file.
@@ -20,7 +21,7 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let mut guests = guests(&args.job, &args.file, &guest::reader(session)?)?;
     let (Some(guest), true) = (guests.pop(), guests.is_empty()) else { bail!("give one --module") };
     let mut spool = Spool::default();
-    let inputs = args.job.inputs.resolve(&args.file, &config, &mut spool)?;
+    let inputs = guest::job_inputs(&args.job.inputs, &args.file, &config, &mut spool)?;
     let verifier = guest::verifier(session);
     let sides: Vec<DiffSide> = args
         .engines
@@ -29,7 +30,7 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         .map(|engine| DiffSide { engine: *engine, module: guest.module.clone() })
         .collect();
     let kept = |file: &Path| -> anyhow::Result<TraceFile> {
-        let json = files::read_up_to(file, TRACE_BYTES_MAX);
+        let json = read_up_to(file, TRACE_BYTES_MAX);
         json.map_err(anyhow::Error::from)
             .and_then(|json| Ok(TraceFile::from_json(&json)?))
             .with_context(|| format!("cannot use trace `{}`", file.display()))
@@ -41,7 +42,7 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
             let read = assets.chain([&*args.file]);
             let new_files = NewFiles::new(session.made_files(), read, "name another file");
             let new_files = new_files.replace_only("a trace", |there| {
-                let json = files::read_up_to(there.path, TRACE_BYTES_MAX);
+                let json = read_up_to(there.path, TRACE_BYTES_MAX);
                 json.is_ok_and(|json| TraceFile::from_json(&json).is_ok())
             });
             new_files.write(file, trace.to_json().as_bytes())?;

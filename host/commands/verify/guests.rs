@@ -62,7 +62,8 @@ pub fn compare(
     let guests = guests(job, name, &guest::caching_reader(session)?)?;
     let verifier = &guest::verifier(session).on_all_cores();
     let config = session.node.config()?;
-    let inputs = args.proof.job_inputs().resolve(slice, &config, &mut Spool::default())?;
+    let inputs =
+        guest::job_inputs(&args.proof.job_inputs(), slice, &config, &mut Spool::default())?;
     let engines = args.engines.as_ref().map_or(&EngineKind::ALL[..], |given| &given.own);
     let jobs = args.jobs as usize;
     let waves = if jobs > 1 { 2 } else { 1 };

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 
-use compute_batch::files::AUDIO_EXTENSIONS;
+use compute_batch::inputs::AUDIO_EXTENSIONS;
 use compute_layout::{MediaConverter, format_of};
 use compute_slices::job::{AUDIO, BuiltInModule, IMAGE, MUX};
 

@@ -9,7 +9,7 @@ use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, StepKind};
 use crate::files::FileIndex;
 use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_base::private_file::open_regular;
-use compute_batch::files;
+use compute_batch::assets::read_asset;
 use compute_proof::SliceProof;
 use compute_slices::routes::slices::handler::{ResponseJob, SavedResponse};
 use compute_slices::verdict::Verdict;
@@ -24,7 +24,7 @@ pub fn begins_as_response(mut file: impl Read) -> bool {
 }
 
 fn parse(path: &Path) -> anyhow::Result<SavedResponse> {
-    SavedResponse::parse(files::read_asset("response", path)?).with_context(|| {
+    SavedResponse::parse(read_asset("response", path)?).with_context(|| {
         format!("the response `{}` is cut off, or has no `slice-proof`", path.display())
     })
 }
@@ -38,7 +38,7 @@ pub fn request_body_of(path: &Path, inputs: &FileIndex) -> Option<PathBuf> {
     let saved = parse(path).ok()?;
     let is_body = |body: Vec<u8>| !matches!(saved.check(&body), Err(Verdict::NotComparable(_)));
     let files = inputs.of_length(saved.request_bytes().filter(|bytes| *bytes > 0)?);
-    files.into_iter().find(|file| files::read_asset("body", file).is_ok_and(is_body))
+    files.into_iter().find(|file| read_asset("body", file).is_ok_and(is_body))
 }
 
 pub fn read(held: HeldFiles) -> anyhow::Result<Evidence> {
@@ -47,7 +47,7 @@ pub fn read(held: HeldFiles) -> anyhow::Result<Evidence> {
         "a response is its own output; name only the request's body after it"
     );
     let saved = parse(&held.proof)?;
-    let body = held.inputs.first().map(|path| files::read_asset("body", path)).transpose()?;
+    let body = held.inputs.first().map(|path| read_asset("body", path)).transpose()?;
     let mut evidence = Evidence::new(EvidenceKind::Response, held);
     let ResponseJob { proof, slice, unproven } = match saved.check(&body.unwrap_or_default()) {
         Ok(job) => job,

@@ -1,0 +1,59 @@
+//! Private files, whose results must stay private too.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+/// The extended attribute with the ACL of a file.
+pub const POSIX_ACL: &str = "system.posix_acl_access";
+
+/// Returns whether the mode of a file or a directory, or its ACL, may exclude some user.
+pub fn is_private(path: &Path) -> bool {
+    let for_all = if path.is_dir() { 0o011 } else { 0o044 };
+    path.metadata().is_ok_and(|it| it.mode() & for_all != for_all)
+        || rustix::fs::getxattr(path, POSIX_ACL, &mut [0_u8; 0]).is_ok()
+}
+
+/// Returns a private file among `sources`, or a private directory above one, which would not
+/// protect a copy in `directory`.
+pub fn private_outside<'a>(
+    sources: impl IntoIterator<Item = &'a Path>,
+    directory: &Path,
+) -> Option<PathBuf> {
+    let directory = existing_part_of(directory).unwrap_or_default();
+    sources.into_iter().find_map(|source| {
+        let real = source.canonicalize().ok()?;
+        let mut outside = real.ancestors().take_while(|above| !directory.starts_with(above));
+        outside.find(|it| is_private(it)).map(Path::to_owned)
+    })
+}
+
+/// Resolves the part of a path that exists. Returns `None` if a `..` in the rest could leave that.
+fn existing_part_of(path: &Path) -> Option<PathBuf> {
+    let path = Path::new(".").join(path);
+    let mut above = path.ancestors();
+    above.find(|it| it.exists() || it.file_name().is_none())?.canonicalize().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn a_file_that_excludes_one_user_or_group_is_private() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("file");
+        let is_found = || private_outside([file.as_path()], directory.path()).is_some();
+        std::fs::write(&file, "").unwrap();
+        for mode in [0o600, 0o640, 0o604, 0o644] {
+            std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
+            assert_eq!(is_found(), mode != 0o644, "{mode:o}");
+        }
+        let entries = [(1, 6, !0), (2, 0, 54_321), (4, 4, !0), (16, 4, !0), (32, 4, !0)];
+        let entry = |(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat();
+        let acl = [vec![2, 0, 0, 0], entries.map(entry).concat()].concat();
+        rustix::fs::setxattr(&file, POSIX_ACL, &acl, rustix::fs::XattrFlags::empty()).unwrap();
+        assert!(is_found());
+    }
+}
