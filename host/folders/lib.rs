@@ -13,6 +13,7 @@ pub mod attributes;
 pub mod rules;
 pub mod stamp;
 mod error;
+mod databases;
 mod span;
 mod report;
 mod blocks;

@@ -15,9 +15,11 @@ use anyhow::anyhow;
 use crate::attributes::{PrivateAccess, create_file};
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
+use crate::base::text::printable;
+use crate::databases::{database_of, is_database, is_in_use, journals_of};
 use crate::digest::Digest;
 use crate::error::{ExtractError, ExtractResult};
-use crate::file_tree::{PinnedDirectory, SHARED, begins_with, rename_new};
+use crate::file_tree::{PinnedDirectory, SHARED, begins_with, rename_new, walk_named};
 use crate::history::FolderHistory;
 use crate::manifest::{EntryChange, FolderEntry, FolderItem, FormerVersion, link_digest};
 use crate::rules::{check_replaceable, is_of_node};
@@ -115,6 +117,9 @@ impl<'a> FolderMerge<'a> {
         for (index, (entry, place)) in entries.iter().enumerate() {
             let new = self.stage_for(entry, &mut area, &mut stages).and_then(|stage| {
                 let new = stage.join(index.to_string());
+                if *place == EntryPlace::Folder {
+                    self.check_journals(entry.path())?;
+                }
                 if *place != EntryPlace::Nowhere {
                     self.stage(entry, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
                 }
@@ -186,6 +191,25 @@ impl<'a> FolderMerge<'a> {
         Ok(stage)
     }
 
+    /// Refuses a database, or one of its journals, while a journal has changes of the receiver.
+    /// SQLite would apply them to the peer's version, and so corrupt it.
+    fn check_journals(&mut self, path: &Path) -> ExtractResult<()> {
+        let database = database_of(path).unwrap_or(path);
+        let folder = self.above.join(self.name);
+        for journal in journals_of(database) {
+            let found = folder.join(&journal);
+            if is_in_use(&found)
+                && is_database(&folder.join(database))
+                && self.history.is_of_receiver(&journal, digest_at(&found), self.id)
+            {
+                let journal = printable(&journal.to_string_lossy());
+                let remedy = "end the program that uses the database, or open and close it once";
+                return Err(anyhow!("`{journal}` has changes that were made here; {remedy}").into());
+            }
+        }
+        Ok(())
+    }
+
     fn stage(&mut self, entry: &FolderEntry, new: &Path) -> ExtractResult<()> {
         match entry.item() {
             Some(FolderItem::File { digest, attributes }) => {
@@ -251,7 +275,7 @@ impl<'a> FolderMerge<'a> {
             if !metadata.is_dir() {
                 self.displace(old, path, found, entry.former.as_ref())?;
             } else if fs::remove_dir(old).is_err() {
-                self.keep(old, path)?;
+                self.displace_directory(old, path)?;
             }
         }
         Ok(rename_new(new, old)?)
@@ -349,6 +373,21 @@ impl<'a> FolderMerge<'a> {
         if !is_former && self.history.is_of_receiver(below, found, self.id) {
             self.site.note_conflict(path);
         }
+        Ok(())
+    }
+
+    /// Keeps a directory. Each file in it that the peer has not sent is a conflict.
+    fn displace_directory(&mut self, old: &Path, path: &Path) -> ExtractResult<()> {
+        let below = path.strip_prefix(self.name).unwrap_or(path);
+        let mut edited = Vec::new();
+        walk_named(old, below, &mut |found, name, metadata| {
+            if !metadata.is_dir() && self.history.is_of_receiver(name, digest_at(found), self.id) {
+                edited.push(self.name.join(name));
+            }
+            Ok(())
+        })?;
+        self.keep(old, path)?;
+        edited.iter().for_each(|path| self.site.note_conflict(path));
         Ok(())
     }
 

@@ -1,25 +1,21 @@
 //! The scan of regular files. An SQLite database and its journals count as one: SQLite would apply
 //! a journal of another day to the copy, and so undo or corrupt it.
 
-use std::ffi::OsStr;
 use std::fs::{File, Metadata, OpenOptions};
-use std::io::{self, Read as _};
-use std::os::unix::ffi::OsStrExt as _;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{FolderScan, ScanNote, ScannedPath};
 use crate::attributes::FileAttributes;
 use crate::base::private_file;
 use crate::catalog::{ContentRecord, PathRecord, SentContent};
+use crate::databases::{database_of, is_database, journals_of};
 use crate::digest::Digest;
 use crate::manifest::{FolderItem, bytes_of};
 use crate::packer::{UnsentEntry, unsent};
 use crate::stamp::{ChangedWhileRead, RETRY_PAUSES, WriteStamp};
 use crate::storage::if_exists;
 use crate::survey::{FormerFile, PrefixReader};
-
-const SQLITE: &[u8; 16] = b"SQLite format 3\0";
-const JOURNALS: [&str; 2] = ["-wal", "-journal"];
 
 /// A file whose content is packed, and which is not listed yet.
 struct FileReading {
@@ -34,15 +30,8 @@ struct FileReading {
 
 impl FolderScan<'_> {
     pub(super) fn is_journal(&self, path: &Path) -> bool {
-        let without = |suffix: &str| path.as_os_str().as_bytes().strip_suffix(suffix.as_bytes());
-        let database = JOURNALS.into_iter().find_map(without).map(OsStr::from_bytes).map(Path::new);
-        database.is_some_and(|it| self.is_database(it) && !(self.excludes)(it, false))
-            && !(self.excludes)(path, false)
-    }
-
-    fn is_database(&self, path: &Path) -> bool {
-        let mut head = [0; SQLITE.len()];
-        self.open(path).is_ok_and(|mut file| file.read_exact(&mut head).is_ok()) && head == *SQLITE
+        let is_sent = |it: &Path| is_database(&self.root.join(it)) && !(self.excludes)(it, false);
+        database_of(path).is_some_and(is_sent) && !(self.excludes)(path, false)
     }
 
     fn open(&self, path: &Path) -> io::Result<File> {
@@ -50,9 +39,7 @@ impl FolderScan<'_> {
     }
 
     pub(super) fn file(&mut self, at: ScannedPath<'_>, metadata: &Metadata) -> anyhow::Result<()> {
-        let with =
-            |suffix: &str| PathBuf::from([at.path.as_os_str(), suffix.as_ref()].join("".as_ref()));
-        let journals = JOURNALS.map(with);
+        let journals = journals_of(at.path);
         let is_known =
             |it: &PathBuf| it.file_name().is_some_and(|it| at.within.journals.contains(it));
         let has_journals = journals.iter().any(is_known);
@@ -60,7 +47,7 @@ impl FolderScan<'_> {
             return Ok(());
         }
         let mut group = vec![at];
-        if has_journals || self.is_database(at.path) {
+        if has_journals || is_database(&self.root.join(at.path)) {
             let included = journals.iter().filter(|it| !(self.excludes)(it, false));
             group.extend(included.map(|journal| at.within.at(journal)));
         }

@@ -257,6 +257,53 @@ fn a_database_travels_only_with_its_journal() {
 }
 
 #[test]
+fn a_database_waits_while_the_receiver_writes_its_journal() {
+    for journal in ["db-wal", "db-journal"] {
+        let pair = FolderPair::new("");
+        let there = |name: &str| format!("{COPY}/{name}");
+        let write = |day: u8| {
+            pair.write("db", format!("SQLite format 3\0{day}"));
+            pair.write(journal, format!("the pages of the sender, day {day}"));
+        };
+        for day in [1, 2] {
+            write(day);
+            pair.deliver("");
+        }
+        pair.bob.here.file(there(journal), "the pages of the receiver");
+        write(3);
+        pair.write("other", "3");
+        pair.alice.succeeds("send field --incremental");
+        pair.alice.run("flush");
+        let ends = ["db", journal, "other"].map(|it| pair.bob.text_at(&there(it)).pop().unwrap());
+        assert_eq!(ends, ['2', 'r', '3']);
+        assert!(pair.bob.run("list --received").stdout.contains("changes that were made here"));
+
+        // The receiver's program ends.
+        pair.bob.here.file(there("db"), "SQLite format 3\0mine");
+        pair.bob.here.file(there(journal), [0; 32]);
+        pair.write("other", "4");
+        pair.deliver("");
+        pair.is_equal("field", COPY);
+        assert_eq!(pair.bob.kept_texts("field/db"), ["SQLite format 3\0mine"]);
+    }
+}
+
+#[test]
+fn an_edit_in_a_replaced_directory_is_a_conflict() {
+    let pair = FolderPair::new("");
+    pair.write("notes/edited", "day 1");
+    pair.write("notes/other", "day 1");
+    pair.deliver("");
+    pair.bob.here.file(format!("{COPY}/notes/edited"), "mine");
+    pair.rename("field/notes", "notes");
+    pair.write("notes", "a file");
+    pair.deliver("");
+    let listed = &pair.bob.json("list --received")[1]["conflicts"];
+    assert_eq!(listed["count"], 1);
+    assert_eq!(pair.bob.text_at(&format!("in/{}", listed["first"].as_str().unwrap())), "mine");
+}
+
+#[test]
 fn a_deleted_file_is_kept_if_its_stored_copy_is_damaged() {
     let pair = FolderPair::new("");
     pair.write("photo", "the only one");
