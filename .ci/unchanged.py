@@ -30,7 +30,7 @@ BROWSER_PACKAGES = [
 FILES = {
     "guests": ["guest-workloads/Cargo.*", "guest-workloads/rust", "guest-workloads/sdk-rust", "benches/kernels/rust"],
     "verify-wasm": ["javascript/Cargo.*", "javascript/src", *BROWSER_PACKAGES],
-    "locks": ["tests/model", "host/base/storage/group_commit.rs", "host/slices/runner/single_flight.rs"],
+    "locks": ["tests/model", "host/base/storage/group_commit.rs", "host/runner/single_flight.rs"],
 }
 FILES_OF_EACH = [".cargo", ".ci/env", "*clippy.toml", ":!*README.md"]
 

@@ -53,8 +53,8 @@ use crate::modules::{LATER_COMMAND, write_sections};
 use crate::node::{DataDir, DirAccess, LockedDataDir, OpenNotice};
 use crate::sandbox::{FILE_BYTES_MAX, lower_background_thread};
 use crate::storage::RequiredFile;
-use compute_batch::NewFiles;
 use compute_commands::deferred::Deferred;
+use compute_files::NewFiles;
 
 /// Interval at which a background compiler checks that its data directory still exists.
 const CACHE_CHECK_INTERVAL: Duration = Duration::from_millis(100);

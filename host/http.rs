@@ -58,7 +58,7 @@ use crate::slices::incidents::log_failed_guest;
 use crate::slices::service::SliceService;
 use crate::split::SplitService;
 use crate::storage::Reserve;
-use compute_rerun::disputes::{DisputeJudge, DisputeService};
+use compute_tasks::disputes::{DisputeJudge, DisputeService};
 
 /// Time for the last responses of a node that stops.
 const LAST_ANSWER_TIME: Duration = Duration::from_secs(1);

@@ -36,6 +36,8 @@ pub use compute_courier as courier;
 /// Interface: HTTP, terminal and metrics, as each subject needs them.
 #[doc(hidden)]
 pub use compute_interface::{self as interface, access};
+/// Jobs, and the modules that they name.
+pub use compute_jobs::{job, modules};
 /// Images, audio and video: `convert`, and the video queue.
 #[doc(hidden)]
 pub use compute_media as media;
@@ -45,15 +47,29 @@ pub use compute_models as models;
 /// `PriceBoard`: recent offers for work, with exact quantiles; its file.
 #[doc(hidden)]
 pub use compute_prices as prices;
+/// `WorkloadRunner`: runs a guest on a slice, and signs the result.
+pub use compute_runner as runner;
 #[doc(hidden)]
-pub use compute_slices::{self as slices, batch, queue, runs, tasks};
-/// Jobs, modules and the runner: everything that runs a guest on a slice.
-pub use compute_slices::{job, modules, runner};
+pub use compute_runner::batch;
 /// Jobs of many parts with one proof.
 #[doc(hidden)]
 pub use compute_split as split;
+#[doc(hidden)]
+pub use compute_tasks::{queue, runs, slice_tasks as tasks};
 
 pub use self::entry::serve_if_child;
+
+/// The paths that jobs, the runner and tasks had as one package.
+#[doc(hidden)]
+pub mod slices {
+    pub use compute_jobs::*;
+    pub use compute_runner::{self as runner, batch, defaults, policy_warning};
+    pub use compute_tasks::{slice_tasks as tasks, *};
+
+    pub mod verdict {
+        pub use compute_layout::Verdict;
+    }
+}
 
 pub mod verify;
 mod entry;

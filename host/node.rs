@@ -49,7 +49,7 @@ use crate::slices::service::SliceService;
 use crate::storage::{Reserve, StorageError, if_exists};
 use crate::verify::{GuestReader, Verifier};
 use compute_agents::Runtimes;
-use compute_rerun::disputes::DisputeJudge;
+use compute_tasks::disputes::DisputeJudge;
 
 pub struct Node {
     pub config: Config,

@@ -20,9 +20,9 @@ use tempfile::NamedTempFile;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{digest_of, if_exists};
+use compute_jobs::job::digest_of_prefix;
 use compute_proof::{Blob, SliceProof};
 use compute_sandbox::digest::HashThreads;
-use compute_slices::job::digest_of_prefix;
 pub use compute_view::session::RestoredPaths;
 use compute_view::session::{FILE_BYTES_MAX, FILES_BYTES_MAX, StepHead, StepOutput};
 

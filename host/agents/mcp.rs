@@ -24,10 +24,10 @@ pub use self::python::PythonTool;
 use crate::agent::SessionAgent;
 use crate::session::{RUN_PYTHON, StepLimits, ToolClient};
 use compute_base::blocking::blocking;
-use compute_batch::BatchClient;
+use compute_jobs::job::PolicyChoice;
 use compute_market::{Order, within};
-use compute_slices::job::PolicyChoice;
-use compute_slices::policy_warning::PolicyWarning;
+use compute_remote::BatchClient;
+use compute_runner::policy_warning::PolicyWarning;
 
 /// Interval at which a client that asks for progress hears of a running call.
 const PROGRESS_EVERY: Duration = Duration::from_secs(2);

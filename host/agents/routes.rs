@@ -31,13 +31,13 @@ use compute_interface::query::Parameters;
 use compute_interface::response::{ContentLocation, ImmutableContent};
 use compute_interface::schema::{BinarySchema, NameSchema};
 use compute_interface::spool::BodySpool;
+use compute_jobs::modules::{ModuleKey, ModuleName};
 use compute_python_data::{NAME, Version};
+use compute_runner::batch::BatchRunner;
+use compute_runner::policy_warning::PolicyWarning;
 use compute_sandbox::{ArchiveWriter, Priority};
-use compute_slices::batch::BatchRunner;
-use compute_slices::modules::{ModuleKey, ModuleName};
-use compute_slices::policy_warning::PolicyWarning;
-use compute_slices::routes::policy::PolicyQuery;
-use compute_slices::service::SliceService;
+use compute_tasks::routes::policy::PolicyQuery;
+use compute_tasks::service::SliceService;
 use compute_view::session::FILES_BYTES_MAX;
 
 /// Most components that one request names as tools. Each is read from the disk.

@@ -15,12 +15,12 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::if_exists;
+use compute_jobs::job::{Asset, MappedTrees};
+use compute_jobs::modules::ModuleName;
 use compute_proof::Job;
 use compute_python_data::{ARGUMENT, NAME, VERSIONS, Version};
+use compute_runner::batch::{AssetSource, StoredAssets};
 use compute_sandbox::ROOT_TREE;
-use compute_slices::batch::{AssetSource, StoredAssets};
-use compute_slices::job::{Asset, MappedTrees};
-use compute_slices::modules::ModuleName;
 
 /// Longest record: more than a command line can have.
 const RECORD_BYTES_MAX: u64 = 16 << 20;

@@ -13,7 +13,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file::{open_regular, read_shared};
 use compute_base::storage::digest_of;
 use compute_base::text::short_list;
-use compute_batch::privacy::is_private;
+use compute_files::privacy::is_private;
 
 /// Most names in a short list. The rest is counted.
 pub const LISTED_MAX: usize = 30;

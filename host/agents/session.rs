@@ -21,15 +21,15 @@ use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::time::system_clock;
-use compute_batch::{BatchClient, of_module, run_one};
 use compute_interface::client::NodeClient;
+use compute_jobs::job::{LimitsChoice, PolicyChoice};
 use compute_proof::SliceProof;
+use compute_remote::{BatchClient, of_module, run_one};
+use compute_runner::batch::{BatchFile, BatchRequest, Failure};
+use compute_runner::{RunAnswer, RunError, RunResult};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, OutputSource, WorldSettings};
-use compute_slices::batch::{BatchFile, BatchRequest, Failure};
-use compute_slices::job::{LimitsChoice, PolicyChoice};
-use compute_slices::runner::{RunAnswer, RunError, RunResult};
-use compute_slices::runs::{CellMark, MarkRun};
+use compute_tasks::runs::{CellMark, MarkRun};
 use compute_view::session::{
     CODE_BYTES_MAX, STEP_VERSION, STEP_VERSION_DEFAULT, StateLayer, StepHead, StepOutput,
     StepTimeZone,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use data_encoding::BASE64;
 
 use crate::journal::Journal;
-use compute_slices::export::static_page;
+use compute_jobs::export::static_page;
 use compute_view::notebook::{Notebook, NotebookSource};
 use compute_view::{ShownFile, media_type};
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::{Extension, Router};
-use compute_batch::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};
+use compute_remote::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};
 use tokio::runtime::Runtime;
 
 use super::{print_error, print_notice};

@@ -43,6 +43,8 @@ pub use self::store::StoreAddress;
 pub use self::wages::MemberWages;
 
 use compute_base::{self as base, key};
+use compute_jobs::{job, modules};
 use compute_proof as proof;
+use compute_runner as runner;
 use compute_sandbox::{self as sandbox, digest, limits};
-use compute_slices::{job, modules, runner, tasks};
+use compute_tasks::slice_tasks as tasks;

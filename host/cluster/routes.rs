@@ -10,7 +10,7 @@ use clap::Args;
 use compute_interface::log::Routes as _;
 use compute_interface::operation::{FieldLocation, Operation};
 use compute_interface::problem::HttpProblem;
-use compute_slices::queue::TaskId;
+use compute_tasks::queue::TaskId;
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 

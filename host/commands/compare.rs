@@ -18,17 +18,18 @@ use crate::verify::print_verdict_text;
 use crate::{ExitStatus, guest, print_error};
 use compute_base::process::cores;
 use compute_base::quantity::{counts, duration};
-use compute_batch::inputs::InputFilter;
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{FileLists, NewFiles, Session, Spool};
 use compute_compare::{
     Aspect, ComparedInput, Comparison, ComparisonReport, ComparisonRules, ExpectedResults,
     JUNIT_START, ReportOptions,
 };
+use compute_files::inputs::InputFilter;
+use compute_files::job_inputs::JobInputArgs;
+use compute_files::{FileLists, NewFiles, Spool};
 use compute_interface::terminal::progress_bar;
+use compute_jobs::modules::ModuleName;
+use compute_remote::Session;
+use compute_runner::defaults::JOBS_MAX;
 use compute_search::{SearchEnd, SearchReport};
-use compute_slices::defaults::JOBS_MAX;
-use compute_slices::modules::ModuleName;
 
 const BAR: &str = "{bar:30} {pos}/{len} {msg}, {elapsed}";
 const BAR_INTERVAL: Duration = Duration::from_millis(250);

@@ -10,17 +10,18 @@ use compute_agents::known::KnownProgram;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::node_files::{NodeFiles, read_up_to};
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{Session, SliceConfig, Spool};
+use compute_files::Spool;
+use compute_files::job_inputs::JobInputArgs;
+use compute_jobs::job::{BuiltInModule, built_in_named};
+use compute_jobs::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
 use compute_remote::modules::ShowModule;
+use compute_remote::{Session, SliceConfig};
 use compute_rerun::{GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verifier};
+use compute_runner::batch::{BatchRequest, GuestSource};
 use compute_sandbox::{
     ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
     THIS_PROGRAM, format_of,
 };
-use compute_slices::batch::{BatchRequest, GuestSource};
-use compute_slices::job::{BuiltInModule, built_in_named};
-use compute_slices::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
 
 /// Bytes that are read of a file: more than any limit admits, so that the report names the other
 /// broken rules too.

@@ -8,10 +8,11 @@ use serde_json::json;
 
 use super::{ExitStatus, guest, print_one};
 use compute_base::digest::Digest;
-use compute_batch::{Session, tree};
-use compute_slices::handlers::{HandlerSettings, HandlerStore};
-use compute_slices::job::parse_variable;
-use compute_slices::modules::ModuleKey;
+use compute_files::tree;
+use compute_jobs::job::parse_variable;
+use compute_jobs::modules::ModuleKey;
+use compute_remote::Session;
+use compute_tasks::handlers::{HandlerSettings, HandlerStore};
 
 #[derive(Args)]
 pub struct HandlerArgs {

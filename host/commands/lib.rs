@@ -32,13 +32,12 @@ pub mod account;
 
 use clap::{Args, Subcommand};
 use compute_base::text::printable;
-use compute_batch::Session;
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use compute_media::{CONVERT_EXAMPLES, ConvertArgs};
 use compute_models::{INFER_EXAMPLES, InferArgs, MODEL_EXAMPLES, ModelCommand};
-use compute_remote::OnRemote;
+use compute_remote::{OnRemote, Session};
 pub use compute_search::serve_if_search_child;
-use compute_slices::runs::RetryRun;
+use compute_tasks::runs::RetryRun;
 pub use compute_verifier::{SEARCH_COMMAND, nodejs, serve_search};
 
 use self::compare::CompareArgs;

@@ -18,11 +18,11 @@ use compute_agents::{
     StepPlace, ToolServer, python_data,
 };
 use compute_base::{file_lock, program};
-use compute_batch::{BatchClient, Session, with_step_client};
 use compute_interface::client::{BlockingClient, NodeClient};
+use compute_jobs::job::{LimitsChoice, PolicyChoice};
+use compute_jobs::modules::{ModuleKey, ModuleName};
+use compute_remote::{BatchClient, Session, with_step_client};
 use compute_sandbox::THIS_PROGRAM;
-use compute_slices::job::{LimitsChoice, PolicyChoice};
-use compute_slices::modules::{ModuleKey, ModuleName};
 
 const POLL_EVERY: Duration = Duration::from_millis(20);
 

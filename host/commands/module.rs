@@ -19,19 +19,19 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::quantity::counts;
 use compute_base::time::timestamp;
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{ApiPart, ExistingFile, NewFiles, Session, Spool, warn_of_weak_confinement};
+use compute_files::job_inputs::JobInputArgs;
+use compute_files::{ExistingFile, NewFiles, Spool};
 use compute_interface::client::{ApiError, BlockingClient, ReceivedProblem};
 use compute_interface::figures;
 use compute_interface::table::Heading::{Number, Text};
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::note_missing_node;
-use compute_remote::modules as remote;
-use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
-use compute_slices::modules::commands::{
+use compute_jobs::modules::commands::{
     ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, RemoveStoredModule, StoreModule,
 };
-use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
+use compute_jobs::modules::{ModuleKey, ModuleName, ModuleRecord};
+use compute_remote::{ApiPart, Session, modules as remote, warn_of_weak_confinement};
+use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
 
 #[derive(Subcommand)]
 pub enum ModuleCommand {

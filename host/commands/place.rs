@@ -6,11 +6,10 @@ use clap::Args;
 
 use super::{ExitStatus, guest, print_error};
 use compute_agents::Runtimes;
-use compute_batch::Session;
 use compute_interface::terminal::is_broken_pipe;
 use compute_models::Models;
-use compute_remote::{LocalParts, RemoteOptions, RemoteOrder};
-use compute_slices::batch::AssetStores;
+use compute_remote::{LocalParts, RemoteOptions, RemoteOrder, Session};
+use compute_runner::batch::AssetStores;
 
 /// The variable by which the Python client finds its node.
 const URL_VARIABLE: &str = "COMPUTE_NODE_URL";

@@ -4,8 +4,8 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use compute_base::private_file::open_regular;
-use compute_batch::Session;
-use compute_slices::modules::ModuleKey;
+use compute_jobs::modules::ModuleKey;
+use compute_remote::Session;
 
 /// Bytes that are read to recognise a file: the longest `#!` line of Linux.
 const HEAD_BYTES: u64 = 256;

@@ -25,10 +25,9 @@ use crate::verdict::colored;
 use compute_agents::{Journal, OutsideChange, notebook_of};
 use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
-use compute_batch::Session;
-use compute_layout::PartRole;
+use compute_layout::{PartRole, Verdict};
 use compute_proof::{Claim, SliceProof};
-use compute_slices::verdict::Verdict;
+use compute_remote::Session;
 use compute_verifier::{
     AnyProof, CheckDepth, Evidence, EvidenceKind, HeldFiles, NotValid, OpenedResult, PartStatus,
     ProofFile, Signers,

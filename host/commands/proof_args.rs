@@ -7,9 +7,10 @@ use anyhow::ensure;
 use clap::Args;
 
 use crate::{guest, print_error};
-use compute_batch::inputs::InputFilter;
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{Session, Spool};
+use compute_files::Spool;
+use compute_files::inputs::InputFilter;
+use compute_files::job_inputs::JobInputArgs;
+use compute_remote::Session;
 use compute_sandbox::OutputSource;
 use compute_verifier::{GivenParts, HeldFiles, JobParts};
 

@@ -27,17 +27,17 @@ use super::{ExitStatus, print_error, runtime};
 use compute_agents::known::{PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::binary::Binary;
-use compute_batch::batch_files;
-use compute_batch::earlier_results::skip_results;
-use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::result_names::ResultPlaces;
-use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool};
+use compute_files::earlier_results::skip_results;
+use compute_files::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
+use compute_files::job_inputs::JobInputArgs;
+use compute_files::result_names::ResultPlaces;
+use compute_files::{FileLists, NewFiles, Spool};
+use compute_jobs::job::{SliceId, USER_NAMES, built_in_named};
+use compute_jobs::modules::ModuleName;
 use compute_layout::ResultLayout;
+use compute_remote::{BatchArgs, Session, batch_files};
+use compute_runner::batch::{BatchFile, BatchRequest, GuestSource};
 use compute_sandbox::{OutputSource, WorldSettings};
-use compute_slices::batch::{BatchFile, BatchRequest, GuestSource};
-use compute_slices::job::{SliceId, USER_NAMES, built_in_named};
-use compute_slices::modules::ModuleName;
 
 #[derive(Args)]
 #[command(after_help = RUN_EXAMPLES)]
@@ -252,7 +252,7 @@ fn run_slices(
         request.preview_bytes = PREVIEW_BYTES_MAX;
     }
     let mut reporter = RunReporter::new(args, &step, result_files, &request, session);
-    batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
+    compute_remote::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
 /// Returns the guest to run on the slices.
@@ -274,7 +274,7 @@ fn with_alias(name: &'static str) -> PossibleValue {
 /// Returns the request for a step, without files.
 fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<BatchRequest> {
     let inputs = &step.inputs;
-    let mut assets = batch::assets(inputs.assets())?;
+    let mut assets = compute_remote::assets(inputs.assets())?;
     let mut limits = inputs.limits;
     if let Some(runtime) = &step.runtime {
         assets.push(Runtimes::in_state(&session.state).root_source(runtime));

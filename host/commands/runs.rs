@@ -10,17 +10,16 @@ use indicatif::{HumanBytes, HumanDuration};
 use super::{ExitStatus, print, print_error};
 use compute_base::text::printable;
 use compute_base::time::system_clock;
-use compute_batch::{ApiPart, Session};
 use compute_interface::client::ApiError;
 use compute_interface::table::Heading::{self, Number, Status, Text};
 use compute_interface::table::{ListWriter, is_table};
-use compute_remote::PageCursors;
-use compute_slices::job::built_in_named;
-use compute_slices::runs::{
-    CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
-};
+use compute_jobs::job::built_in_named;
+use compute_remote::{ApiPart, PageCursors, Session};
 use compute_split::tasks::PartsWork as _;
 use compute_split::{SplitProof, SplitWork};
+use compute_tasks::runs::{
+    CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
+};
 use compute_verifier::ProofFile;
 
 /// Digits of a slice id and of a digest that identify them among others in a list.

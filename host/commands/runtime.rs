@@ -11,12 +11,13 @@ use compute_agents::packages::PackageTree;
 use compute_agents::{Runtimes, StepLimits, StoredRuntime};
 use compute_base::digest::Digest;
 use compute_base::node_files::read_up_to;
-use compute_batch::{Session, tree};
+use compute_files::tree;
 use compute_interface::table::Heading::Text;
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::note_missing_node;
-use compute_slices::job::{COPIED_BYTES_MAX, LimitsChoice};
-use compute_slices::modules::{ModuleKey, ModuleName};
+use compute_jobs::job::{COPIED_BYTES_MAX, LimitsChoice};
+use compute_jobs::modules::{ModuleKey, ModuleName};
+use compute_remote::Session;
 
 #[derive(Subcommand)]
 pub enum RuntimeCommand {

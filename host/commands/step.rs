@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use compute_agents::known::{KnownProgram, PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime, python_data};
-use compute_batch::Session;
-use compute_batch::assets::read_asset;
-use compute_batch::job_inputs::JobInputArgs;
+use compute_files::assets::read_asset;
+use compute_files::job_inputs::JobInputArgs;
+use compute_jobs::modules::ModuleName;
+use compute_remote::Session;
+use compute_runner::RunResult;
 use compute_sandbox::OutputSource;
-use compute_slices::modules::ModuleName;
-use compute_slices::runner::RunResult;
 
 #[derive(Clone)]
 pub struct JobStep {

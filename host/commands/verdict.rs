@@ -2,7 +2,7 @@
 
 use crate::ExitStatus;
 use compute_interface::color;
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 
 pub const fn exit_status(verdict: &Verdict) -> ExitStatus {
     match verdict {

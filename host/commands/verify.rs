@@ -26,8 +26,8 @@ use super::proof_args::{JobArgs, ProofArgs};
 use compute_base::digest::Digest;
 use compute_base::program;
 use compute_base::quantity::counts;
-use compute_batch::{Session, Spool};
-use compute_remote::SampleSize;
+use compute_files::Spool;
+use compute_remote::{SampleSize, Session};
 use compute_verifier::{PathKind, ProofEngines, contains_proof, may_be_pack};
 
 /// Template of the progress bar.

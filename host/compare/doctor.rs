@@ -1,12 +1,12 @@
 //! Self-test of the machine and its engines: a fixed battery of modules. Two machines with the same
 //! fingerprint agree on everything that the battery tests.
 
+use compute_jobs::job::RunSettings;
 use compute_proof::profile;
 use compute_rerun::{EngineRun, GuestModule, JobInputs, NamedGuest, SliceSource, Verifier};
 use compute_sandbox::digest::{Digest, Hasher};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{EngineKind, meter, to_binary};
-use compute_slices::job::RunSettings;
 
 use crate::matrix::{Matrix, RunCount};
 

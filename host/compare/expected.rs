@@ -5,9 +5,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use compute_base::node_files::read_up_to;
-use compute_batch::inputs::{InputFilter, WantedFiles, is_hidden, path_ends};
-use compute_batch::tree;
+use compute_files::inputs::{InputFilter, WantedFiles, is_hidden, path_ends};
+use compute_files::tree;
 use compute_interface::exclude::is_system_file;
+use compute_jobs::job::RunSettings;
 use compute_proof::{JSON_BYTES_MAX, Job, SliceProof};
 use compute_rerun::{ChangedFile, FileChange};
 use compute_sandbox::digest::Digest;
@@ -15,7 +16,6 @@ use compute_sandbox::limits::Limits;
 use compute_sandbox::{
     ArchiveContent, Outcome, OutputSource, SCRIPT_ASSET, read_archive, remark_on,
 };
-use compute_slices::job::RunSettings;
 
 use crate::guest::{ComparedInput, DEFAULT_SEED};
 use crate::result::{GuestResult, KnownFiles, PRINTED, ResultHash, WorldUse, written};

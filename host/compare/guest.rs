@@ -8,13 +8,13 @@ use std::time::{Duration, UNIX_EPOCH};
 use compute_base::node_files::read_up_to;
 use compute_base::program;
 use compute_base::text::shell_word;
-use compute_batch::inputs::InputFile;
+use compute_files::inputs::InputFile;
+use compute_jobs::job::RunSettings;
 use compute_rerun::{
     Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
 };
 use compute_sandbox::EngineKind;
 use compute_sandbox::examine::SectionBytes;
-use compute_slices::job::RunSettings;
 
 use crate::result::{GuestResult, SideResult};
 

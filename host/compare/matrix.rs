@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use compute_jobs::job::RunSettings;
 use compute_rerun::{Detail, EngineJob, EngineResult, EngineRun, JobInputs, NamedGuest, Verifier};
 use compute_sandbox::EngineKind;
-use compute_slices::job::RunSettings;
 
 use crate::guest::DEFAULT_SEED;
 use crate::judgement::Judgement;

@@ -12,8 +12,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use compute_interface::figures::counted;
+use compute_layout::Verdict;
 use compute_sandbox::EngineKind;
-use compute_slices::verdict::Verdict;
 use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
 

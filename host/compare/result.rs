@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use compute_jobs::job::RunSettings;
 use compute_rerun::{ChangedFile, EngineResult, EngineRun, FileChange};
 use compute_sandbox::digest::Digest;
 use compute_sandbox::{Outcome, OutputSource, SCRIPT_ASSET, remark_on};
-use compute_slices::job::RunSettings;
 use serde::{Deserialize, Serialize};
 
 use crate::rules::{Aspect, ComparisonRules};

@@ -23,7 +23,7 @@ use crate::models::OpenAiApi;
 use crate::prices::PriceService;
 use crate::slices::routes::SliceApi;
 use crate::split::SplitApi;
-use compute_rerun::disputes::DisputeService;
+use compute_tasks::disputes::DisputeService;
 
 #[derive(OpenApi)]
 #[openapi(

@@ -19,18 +19,15 @@ pub use self::names::of as output_names;
 use self::targets::{NewFile, Source, Sources};
 use self::videos::NewVideo;
 use compute_base::digest::Digest;
-use compute_batch::batch_files;
-use compute_batch::inputs::InputFilter;
-use compute_batch::output_directory::make_output_directory;
-use compute_batch::{
-    self as batch, BatchArgs, BatchProgress, BatchReporter, FileEnd, FileLists, FilesSummary,
-    NewFiles, Session, Spool,
-};
+use compute_files::inputs::InputFilter;
+use compute_files::output_directory::make_output_directory;
+use compute_files::{BatchProgress, FileEnd, FileLists, FilesSummary, NewFiles, Spool};
 use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error};
+use compute_jobs::job::{IMAGE, LimitsChoice};
 use compute_layout::{ResultLayout, format_of};
-use compute_slices::batch::{BatchRequest, SliceReport};
-use compute_slices::job::{IMAGE, LimitsChoice};
-use compute_slices::runner::{CacheSource, RunAnswer};
+use compute_remote::{BatchArgs, BatchReporter, Session, batch_files};
+use compute_runner::batch::{BatchRequest, SliceReport};
+use compute_runner::{CacheSource, RunAnswer};
 
 #[derive(Args)]
 pub struct ConvertArgs {
@@ -124,9 +121,12 @@ pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStat
         file.known_output = reporter.existing(source);
     }
     let (limits, no_cache) = (args.limits, args.batch.no_cache);
-    let request =
-        BatchRequest { limits, no_cache, ..batch::of_workload(kind.module, old, &args.to) };
-    batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
+    let request = BatchRequest {
+        limits,
+        no_cache,
+        ..compute_remote::of_workload(kind.module, old, &args.to)
+    };
+    compute_remote::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
 impl ConvertArgs {

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use compute_interface::metrics::{MetricFamily, register_counter, register_gauge};
-use compute_slices::queue::QueueStats;
+use compute_tasks::queue::QueueStats;
 use prometheus::Registry;
 
 use super::queue::VideoQueue;

@@ -11,19 +11,19 @@ use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{StorageError, if_exists};
 use compute_interface::client::NodeClient;
+use compute_jobs::job::{LimitsChoice, PolicyChoice, VIDEO, Workload};
 use compute_proof::SliceProof;
+use compute_runner::WorkloadRunner;
+use compute_runner::batch::BatchRunner;
+use compute_runner::defaults::RunDefaults;
 use compute_sandbox::Priority;
-use compute_slices::batch::BatchRunner;
-use compute_slices::defaults::RunDefaults;
-use compute_slices::job::{LimitsChoice, PolicyChoice, VIDEO, Workload};
-use compute_slices::queue::{Queue, QueueError, RetryError, TaskId, TaskStatus, TaskStoreError};
-use compute_slices::routes::slices::media::media_type;
-use compute_slices::runner::WorkloadRunner;
 use compute_split::driver::PartEvent;
 use compute_split::tasks::{
     PartsAttempt, PartsKind, PartsOutcome, PartsResult, PartsWork, TaskDirectory, bounded_notes,
     write_durably,
 };
+use compute_tasks::queue::{Queue, QueueError, RetryError, TaskId, TaskStatus, TaskStoreError};
+use compute_tasks::routes::slices::media::media_type;
 
 /// Maximum length of the output options.
 pub const OPTIONS_BYTES_MAX: usize = 500;

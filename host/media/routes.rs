@@ -22,12 +22,12 @@ use compute_interface::pools::{RequestMemory, ServicePools};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
-use compute_slices::batch::BatchRunner;
-use compute_slices::job::PolicyChoice;
-use compute_slices::policy_warning::PolicyWarning;
-use compute_slices::queue::TaskUpload;
-use compute_slices::routes::policy::PolicyQuery;
-use compute_slices::routes::slices::upload::SliceSink as _;
+use compute_jobs::job::PolicyChoice;
+use compute_runner::batch::BatchRunner;
+use compute_runner::policy_warning::PolicyWarning;
+use compute_tasks::queue::TaskUpload;
+use compute_tasks::routes::policy::PolicyQuery;
+use compute_tasks::routes::slices::upload::SliceSink as _;
 
 /// Number of videos in one page of a list, if the request has none.
 const PAGE_VIDEOS: usize = 100;

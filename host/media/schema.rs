@@ -11,10 +11,10 @@ use super::queue::VideoStatus;
 use compute_interface::log::Route;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_market::Money;
-use compute_slices::queue::TaskPhase;
-use compute_slices::routes::schema::TaskErrorBody;
-use compute_slices::runs::RunState;
 use compute_split::tasks::{PartsOutcome, PartsResult};
+use compute_tasks::queue::TaskPhase;
+use compute_tasks::routes::schema::TaskErrorBody;
+use compute_tasks::runs::RunState;
 
 /// Status of a video. Fields that are not required depend on the state.
 #[derive(Clone, Default, Serialize, ToSchema)]

@@ -13,10 +13,10 @@ use crate::store::{ModelName, ModelRecord, ModelTask, Models, NewModel, bytes_of
 use crate::transformers::ModelKind;
 use crate::trial;
 use compute_base::time::system_clock;
-use compute_batch::Session;
 use compute_interface::table::Heading::{Number, Text};
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::{ExitStatus, note_missing_node, print_one};
+use compute_remote::Session;
 
 #[derive(Subcommand)]
 pub enum ModelCommand {

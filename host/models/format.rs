@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use super::onnx;
 use super::transformers::{ModelAssets, ModelKind, WEIGHTS};
-use compute_slices::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
+use compute_jobs::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
 
 /// Model types whose safetensors stay outside the guest's memory.
 const MAPPED_TYPES: [&str; 4] = ["llama", "mistral", "qwen2", "qwen3"];

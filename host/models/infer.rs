@@ -18,13 +18,13 @@ use crate::model::{self, Model};
 use crate::store::Models;
 use crate::transformers::ModelKind;
 use compute_base::quantity::counts;
-use compute_batch::batch_files;
-use compute_batch::inputs::{AUDIO_EXTENSIONS, InputFile, InputFilter, WantedFiles, sources_of};
-use compute_batch::result_names::ResultPlaces;
-use compute_batch::{self as batch, BatchArgs, FileLists, NewFiles, Session, Spool};
+use compute_files::inputs::{AUDIO_EXTENSIONS, InputFile, InputFilter, WantedFiles, sources_of};
+use compute_files::result_names::ResultPlaces;
+use compute_files::{FileLists, NewFiles, Spool};
 use compute_interface::terminal::ExitStatus;
-use compute_slices::batch::BatchRequest;
-use compute_slices::job::LimitsChoice;
+use compute_jobs::job::LimitsChoice;
+use compute_remote::{BatchArgs, Session, batch_files};
+use compute_runner::batch::BatchRequest;
 
 /// Extensions of the inputs in a directory, for an ONNX model without a tokenizer.
 const ONNX_INPUTS: &[&str] = &[
@@ -158,7 +158,7 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
     for (name, path) in &model.assets {
         match on_remote.as_ref().filter(|_| path.as_os_str().is_empty()) {
             Some(remote) => assets.extend(remote.source_of(name).map(|it| (name.clone(), it))),
-            None => assets.extend(batch::assets([(&**name, &**path)].into_iter())?),
+            None => assets.extend(compute_remote::assets([(&**name, &**path)].into_iter())?),
         }
     }
     let request = BatchRequest {
@@ -166,9 +166,9 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
         limits: args.limits,
         no_cache: args.batch.no_cache,
         is_streamed: reporter.stream.is_some(),
-        ..batch::of_workload(model.module, inputs, &args.arguments())
+        ..compute_remote::of_workload(model.module, inputs, &args.arguments())
     };
-    batch::execute(session, &args.batch, request, &mut spool, &mut reporter)
+    compute_remote::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 
 impl InferArgs {

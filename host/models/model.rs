@@ -11,7 +11,7 @@ use super::settings::warn_if_invalid;
 use super::transformers::{self, ModelAssets, ModelKind};
 use super::{gguf, onnx, sentence_transformers};
 use crate::store::{ModelTask, Models};
-use compute_slices::job::{BuiltInModule, LANGUAGE, ONNX, built_in_named};
+use compute_jobs::job::{BuiltInModule, LANGUAGE, ONNX, built_in_named};
 
 /// Configuration files of a model folder, with their names as assets.
 const SETTINGS: [(&str, &str); 7] = [

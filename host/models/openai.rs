@@ -37,8 +37,8 @@ use self::description::ModelRouteParts;
 pub use self::errors::add_errors;
 use self::errors::{ANTHROPIC_PATH, error_of};
 use crate::service::ModelService;
-use compute_slices::job::SliceId;
-use compute_slices::routes::slices::{SLICE_ID, tasks};
+use compute_jobs::job::SliceId;
+use compute_tasks::routes::slices::{SLICE_ID, tasks};
 
 /// Beginnings of the paths of these routes.
 const PATHS: [&str; 8] = [

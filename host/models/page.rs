@@ -14,9 +14,9 @@ use compute_base::program;
 use compute_base::text::printable;
 use compute_interface::page::{empty, field, offer};
 use compute_interface::problem::HttpProblem;
+use compute_jobs::job::{LANGUAGE, Tenant};
 use compute_proof::SliceProof;
-use compute_slices::job::{LANGUAGE, Tenant};
-use compute_slices::service::SliceService;
+use compute_tasks::service::SliceService;
 
 /// Most models that a form offers.
 const MODELS_MAX: usize = 100;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use compute_interface::disk::{of_write, refused};
 use compute_interface::problem::HttpProblem;
-use compute_slices::service::SliceService;
+use compute_tasks::service::SliceService;
 
 use crate::store::{Models, ModelsError};
 

@@ -26,9 +26,9 @@ pub use self::record::{ModelName, ModelRecord, ModelTask, StoredFile};
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{Reserve, StorageError};
-use compute_batch::Session;
+use compute_remote::Session;
+use compute_runner::batch::StoredAssets;
 use compute_sandbox::Asset;
-use compute_slices::batch::StoredAssets;
 
 /// Longest record: as many files as a job has assets, with some 150 bytes each.
 const RECORD_BYTES_MAX: u64 = 1 << 20;

@@ -5,9 +5,9 @@ use serde_json::Value;
 
 use crate::model::Model;
 use crate::transformers::ModelKind;
-use compute_batch::batch_files;
-use compute_batch::{self as batch, Session, Spool};
-use compute_slices::batch::BatchRequest;
+use compute_files::Spool;
+use compute_remote::{Session, batch_files};
+use compute_runner::batch::BatchRequest;
 
 /// A request for one token. An embedding model takes it as a text.
 const REQUEST: &[u8] = br#"{"raw_prompt": "a", "max_tokens": 1}"#;
@@ -19,12 +19,12 @@ pub fn run(model: &Model, session: &Session) -> anyhow::Result<ModelKind> {
     let files = batch_files(&[slice], REQUEST.len() as u64, &mut spool)?;
     let assets = model.assets.iter().map(|(name, path)| (name.as_str(), path.as_path()));
     let request = BatchRequest {
-        assets: batch::assets(assets)?,
-        ..batch::of_workload(model.module, files, &[])
+        assets: compute_remote::assets(assets)?,
+        ..compute_remote::of_workload(model.module, files, &[])
     };
-    let run = async |client| batch::run_one(&client, request).await;
-    let run =
-        batch::with_local_client(session, None, run)?.context("its trial run was interrupted")?;
+    let run = async |client| compute_remote::run_one(&client, request).await;
+    let run = compute_remote::with_local_client(session, None, run)?
+        .context("its trial run was interrupted")?;
     ensure!(run.result.outcome.is_done(), run.result.reason());
     let output = run.result.output.as_ref().context("its trial run has returned no output")?;
     let output: Value = serde_json::from_slice(output).unwrap_or_default();

@@ -57,7 +57,7 @@ use crate::modules::{CompiledCode, ProofParts, StoredModules};
 use crate::runner::OutputCache;
 use crate::storage::{RequiredFile, if_exists};
 use crate::verify::CodeCaches;
-use compute_batch::MadeFiles;
+use compute_files::MadeFiles;
 
 /// Name of the file in the state directory with the secret for `cache/`.
 const CACHE_KEY: &str = "cache.key";

@@ -9,10 +9,10 @@ use compute_base::text::printable;
 use compute_base::time::system_clock;
 use compute_interface::remote::Remotes;
 use compute_interface::terminal::print_error;
+use compute_jobs::job::built_in;
 use compute_market::{EntryKind, Money, PriceList, SignedStatement};
 use compute_prices::{Lane, NewOffer, Price, PriceBoard, ProviderName, WorkLane};
 use compute_proof::Claim;
-use compute_slices::job::built_in;
 
 use crate::estimate::WorkSample;
 use crate::seller::Seller;

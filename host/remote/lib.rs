@@ -1,7 +1,8 @@
-//! Remote runs: the jobs of a command on another node, which is not trusted.
+//! The place where the jobs of a command run: this process, the running node, or a remote.
 //!
-//! A `RemoteOrder` chooses a `Seller` and opens a `SellerRunner`, which sends each job over the
-//! public HTTP API and checks each response. The modules are in reading order.
+//! [`execute`] chooses among them. A remote is not trusted: a `RemoteOrder` chooses a `Seller` and
+//! opens a `SellerRunner`, which sends each job over the public HTTP API and checks each response.
+//! The modules are in reading order.
 
 /// The size of a random sample.
 mod sample;
@@ -32,15 +33,25 @@ mod local;
 mod exchange;
 mod runner;
 mod order;
+/// The data directory of a command, and the node that works for it.
+mod session;
+mod results;
+mod execute;
 
 pub use compute_prices::PriceBoard;
 
 pub use self::board::paid_prices;
 pub use self::estimate::{EstimatedWork, WorkSample};
 pub use self::exchange::member_proof;
+pub use self::execute::{
+    BatchArgs, BatchReporter, assets, batch_files, execute, of_module, of_workload, with_client,
+    with_local_client, with_step_client,
+};
 pub use self::local::LocalParts;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;
 pub use self::pages::PageCursors;
+pub use self::results::{run_one, run_one_logged, warn_of_weak_confinement};
 pub use self::runner::SellerRunner;
 pub use self::sample::SampleSize;
+pub use self::session::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};

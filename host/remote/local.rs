@@ -5,14 +5,14 @@ use std::sync::Arc;
 use compute_base::digest::Digest;
 use compute_interface::client::NodeClient;
 use compute_interface::remote::Remotes;
+use compute_jobs::job::{AMPLE, Asset, RunOptions, RunSettings, Workload, limits_of};
+use compute_jobs::modules::{ModulesError, ProofParts, StoredError};
+use compute_layout::Verdict;
 use compute_proof::SliceProof;
 use compute_rerun::{GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verifier};
+use compute_runner::batch::{BatchError, BatchRequest, GuestSource, ReadySlice, StoredAssets};
 use compute_sandbox::MeterFor;
 use compute_sandbox::limits::Limits;
-use compute_slices::batch::{BatchError, BatchRequest, GuestSource, ReadySlice, StoredAssets};
-use compute_slices::job::{AMPLE, Asset, RunOptions, RunSettings, Workload, limits_of};
-use compute_slices::modules::{ModulesError, ProofParts, StoredError};
-use compute_slices::verdict::Verdict;
 use tokio::sync::{Mutex, Semaphore};
 use tokio::task::block_in_place;
 

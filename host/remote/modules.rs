@@ -7,11 +7,9 @@ use compute_interface::client::{BlockingClient, NodeClient};
 use compute_interface::negotiate::{BYTES, WASM};
 use compute_interface::operation::Operation;
 use compute_interface::query;
+use compute_jobs::modules::commands::{ListedModule, ModuleListing, ModuleReceipt, ModuleRemoval};
+use compute_jobs::modules::{ModuleKey, ModuleName, ModuleRecord};
 use compute_sandbox::FILE_BYTES_MAX;
-use compute_slices::modules::commands::{
-    ListedModule, ModuleListing, ModuleReceipt, ModuleRemoval,
-};
-use compute_slices::modules::{ModuleKey, ModuleName, ModuleRecord};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

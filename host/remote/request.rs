@@ -6,9 +6,9 @@ use axum::http::Request;
 use axum::http::header::ACCEPT;
 use compute_interface::body::FormWriter;
 use compute_interface::query;
+use compute_jobs::job::{JobSpec, LimitsChoice, PolicyChoice, SliceId};
 use compute_proof::Job;
 use compute_sandbox::has_input_alias;
-use compute_slices::job::{JobSpec, LimitsChoice, PolicyChoice, SliceId};
 use serde_json::json;
 
 use crate::stream::StreamedOutput;

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
+use super::JobInputs;
 use super::answer::AnswerCheck;
 use super::caches::{CodeCaches, CodeOpener};
 use super::guest::{GuestError, GuestReader, NamedGuest};
-use super::messages::JobInputs;
 use super::module::GuestModule;
 use super::verifier::Verifier;
 use crate::Verdict;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use compute_built_in::BUILT_IN;
 
 use super::guest::NamedGuest;
-use super::messages::{EngineJob, EngineResult, JobInputs};
-use super::recheck::{in_its_world, other_job};
+use super::messages::{EngineJob, EngineResult};
+use super::recheck::in_its_world;
 use super::verifier::Verifier;
+use super::{JobInputs, other_job};
 use crate::Verdict;
 use crate::digest::Digest;
 use crate::job::Asset;

@@ -2,9 +2,10 @@
 //! does.
 
 use super::guest::NamedGuest;
-use super::messages::{EngineJob, EngineResult, EngineRun, JobInputs};
-use super::recheck::{in_its_world, other_job};
+use super::messages::{EngineJob, EngineResult, EngineRun};
+use super::recheck::in_its_world;
 use super::verifier::Verifier;
+use super::{JobInputs, other_job};
 use crate::base::text::printable;
 use crate::proof::SliceProof;
 use crate::sandbox::examine::SectionBytes;

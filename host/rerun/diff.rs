@@ -7,8 +7,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::JobInputs;
 use super::guest::NamedGuest;
-use super::messages::{EngineJob, EngineResult, EngineRun, JobInputs};
+use super::messages::{EngineJob, EngineResult, EngineRun};
 use super::module::GuestModule;
 use super::verifier::Verifier;
 use crate::base::text::explained;

@@ -1,7 +1,7 @@
 //! `Finding`: a verdict on a proof that is certain enough to blame its signer.
 
+use super::JobInputs;
 use super::guest::NamedGuest;
-use super::messages::JobInputs;
 use super::recheck::recheck;
 use super::verifier::Verifier;
 use crate::Verdict;

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use super::messages::{EngineJob, EngineResult, EngineRun, SliceSource};
+use super::SliceSource;
+use super::messages::{EngineJob, EngineResult, EngineRun};
 use super::observation::{SeriesObserver, WatchedInput};
 use super::symbols::ModuleSymbols;
 use crate::digest::{Digest, HashThreads};

@@ -4,10 +4,10 @@
 //! proof. The modules are in reading order, and each uses only those above it.
 
 use compute_base as base;
+use compute_jobs::{job, modules};
+use compute_layout::Verdict;
 use compute_proof as proof;
 use compute_sandbox::{self as sandbox, digest, limits};
-use compute_slices::verdict::Verdict;
-use compute_slices::{job, modules};
 
 mod module;
 mod caches;
@@ -26,8 +26,6 @@ mod answer;
 mod diff;
 mod profile;
 mod backtrace;
-/// Disputes: a buyer lets its seller run the job of a paid proof again.
-pub mod disputes;
 mod aliases;
 
 pub use self::aliases::check_answer;
@@ -45,7 +43,7 @@ pub use self::messages::{EngineJob, EngineResult, EngineRun, JobInputs, SliceSou
 pub use self::module::GuestModule;
 pub use self::observation::{ChangedFile, Detail, RunObservation};
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
-pub use self::recheck::{recheck, rerun};
+pub use self::recheck::{other_job, recheck, rerun};
 pub use self::result::verify_result;
 pub use self::series::JobSeries;
 pub use self::symbols::source_files;

@@ -1,6 +1,7 @@
 //! Gas profile of a run: by function, and by host call.
 
-use super::messages::{EngineJob, EngineResult, JobInputs};
+use super::JobInputs;
+use super::messages::{EngineJob, EngineResult};
 use super::module::GuestModule;
 use super::verifier::Verifier;
 use crate::sandbox::{EngineKind, MeteredModule, Outcome, TRACED_START, TraceWindow};

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
+use super::JobInputs;
 use super::guest::NamedGuest;
-use super::messages::{EngineJob, EngineResult, EngineRun, JobInputs};
+use super::messages::{EngineJob, EngineResult, EngineRun};
 use super::verifier::Verifier;
 use crate::Verdict;
 use crate::digest::Digest;

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::guest::NamedGuest;
-use super::messages::{JobInputs, SliceSource};
 use super::module::GuestModule;
 use super::recheck::recheck;
 use super::verifier::Verifier;
+use super::{JobInputs, SliceSource};
 use crate::Verdict;
 use crate::digest::Digest;
 use crate::job::{JobSpec, WorkloadGuest};

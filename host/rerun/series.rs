@@ -11,9 +11,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::messages::{EngineJob, EngineResult, JobInputs, SliceSource};
+use super::messages::{EngineJob, EngineResult};
 use super::module::{CodePurpose, GuestModule};
 use super::observation::Detail;
+use super::{JobInputs, SliceSource};
 use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
 use crate::limits::Limits;

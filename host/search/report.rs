@@ -2,11 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use compute_batch::inputs::InputFile;
 use compute_compare::{ComparedInput, Comparison, ComparisonReport, SearchTotals};
+use compute_files::inputs::InputFile;
 use compute_interface::figures::{count, counted};
+use compute_layout::Verdict;
 use compute_sandbox::digest::Digest;
-use compute_slices::verdict::Verdict;
 use serde::Serialize;
 
 use crate::cause::FindingKind;

@@ -1,7 +1,7 @@
 //! The comparison with scripts, which the search itself does not run.
 
-use compute_batch::inputs::InputFile;
 use compute_compare::{ComparedInput, Comparison};
+use compute_files::inputs::InputFile;
 
 use crate::cause::FindingKind;
 use crate::messages::NumberedInput;

@@ -5,8 +5,8 @@ use std::io;
 
 use crate::recipe::{Piece, Recipe};
 use compute_base::digest::Digest;
+use compute_layout::Verdict;
 use compute_proof::SliceProof;
-use compute_slices::verdict::Verdict;
 
 /// Compares a file with the outputs of `proofs`, one after another. `name` is its name in messages.
 pub fn check_outputs(proofs: &[SliceProof], joined: &File, name: &str) -> io::Result<Verdict> {

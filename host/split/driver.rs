@@ -16,7 +16,7 @@ use crate::recipe::Recipe;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_proof::SliceProof;
-use compute_slices::runner::{CacheSource, JobBacklog, RunAnswer};
+use compute_runner::{CacheSource, JobBacklog, RunAnswer};
 
 /// The parts of a job, and the way to run one.
 pub trait PartPlan: Sync {

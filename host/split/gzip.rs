@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use tempfile::NamedTempFile;
 
 use compute_base::private_file::open_regular;
-use compute_slices::gzip::GzipReader;
+use compute_jobs::gzip::GzipReader;
 
 /// The signature of gzip with its only method, from RFC 1952.
 const MAGIC: [u8; 3] = [0x1f, 0x8b, 8];

@@ -11,7 +11,7 @@ use crate::part_files::PartFiles;
 use crate::proof::SplitProof;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
-use compute_slices::runner::{JobBacklog, RunAnswer};
+use compute_runner::{JobBacklog, RunAnswer};
 
 /// The reason why a step has failed, as its guest says it.
 #[derive(Debug, thiserror::Error)]

@@ -15,7 +15,7 @@ use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::file_lock;
 use compute_base::storage::{digest_of, if_exists};
-use compute_slices::runner::RunAnswer;
+use compute_runner::RunAnswer;
 
 /// Digits of the job's digest in the name of the directory.
 const DIGITS: usize = 16;

@@ -14,10 +14,9 @@ use crate::cut::PARTS_MAX;
 use crate::records::RecordRule;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
-use compute_layout::ResultLayout;
+use compute_layout::{ResultLayout, Verdict};
 use compute_proof::{Job, SliceProof};
 use compute_sandbox::OutputSource;
-use compute_slices::verdict::Verdict;
 
 /// Name of the last asset of a reduce step: the length of each output in its slice, one per line.
 pub const LENGTHS_ASSET: &str = "part-lengths";

@@ -24,13 +24,13 @@ use compute_base::digest::{Digest, Hasher};
 use compute_base::private_file;
 use compute_base::storage::{StorageError, if_exists};
 use compute_interface::metrics::register_gauge;
+use compute_jobs::job::{JobSpec, LimitsChoice, Policy, Reuse, RunOptions, Workload, built_in};
 use compute_proof::{Blob, SliceProof};
+use compute_runner::WorkloadRunner;
 use compute_sandbox::Priority;
 use compute_sandbox::limits::Limits;
-use compute_slices::job::{JobSpec, LimitsChoice, Policy, Reuse, RunOptions, Workload, built_in};
-use compute_slices::queue::{Queue, QueueError, QueueStats, RetryError, TaskId, TaskStoreError};
-use compute_slices::runner::WorkloadRunner;
-use compute_slices::tasks::{TaskWorkload, encode_arguments, job_bytes, read_arguments};
+use compute_tasks::queue::{Queue, QueueError, QueueStats, RetryError, TaskId, TaskStoreError};
+use compute_tasks::slice_tasks::{TaskWorkload, encode_arguments, job_bytes, read_arguments};
 
 /// Start of the notes that are warnings. The lines of a guest start with its step.
 pub const WARNING: &str = "warning: ";

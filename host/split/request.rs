@@ -20,8 +20,8 @@ use crate::warnings::output_warnings;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_interface::problem::HttpProblem;
-use compute_slices::job::{Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice};
-use compute_slices::runner::{JobBacklog, RunAnswer, RunError, RunResult, WorkloadRunner};
+use compute_jobs::job::{Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice};
+use compute_runner::{JobBacklog, RunAnswer, RunError, RunResult, WorkloadRunner};
 
 /// Name of the body of a request in messages.
 const INPUT_NAME: &str = "the input";

@@ -37,17 +37,17 @@ use compute_interface::negotiate::{ResponseFormat, negotiate, prefers_async};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query;
 use compute_interface::schema::{BinarySchema, NameSchema};
+use compute_jobs::job::JobSpec;
 use compute_sandbox::OutputSource;
-use compute_slices::job::JobSpec;
-use compute_slices::queue::{NewTask, TaskId};
-use compute_slices::routes::remedy::Remedies;
-use compute_slices::routes::schema::SliceFormSchema;
-use compute_slices::routes::slices::query::{RequestHead, SliceQuery};
-use compute_slices::routes::slices::tasks::{accepted_at, no_such_task};
-use compute_slices::routes::slices::upload::{FileSink, FormAsset, RunSink, Upload, receive};
-use compute_slices::routes::slices::{check_tree, guest_failed, of_run_with};
-use compute_slices::runs::{AnyQueue as _, TaskFile};
-use compute_slices::service::SliceService;
+use compute_tasks::queue::{NewTask, TaskId};
+use compute_tasks::routes::remedy::Remedies;
+use compute_tasks::routes::schema::SliceFormSchema;
+use compute_tasks::routes::slices::query::{RequestHead, SliceQuery};
+use compute_tasks::routes::slices::tasks::{accepted_at, no_such_task};
+use compute_tasks::routes::slices::upload::{FileSink, FormAsset, RunSink, Upload, receive};
+use compute_tasks::routes::slices::{check_tree, guest_failed, of_run_with};
+use compute_tasks::runs::{AnyQueue as _, TaskFile};
+use compute_tasks::service::SliceService;
 
 const SPLIT_WARNINGS: HeaderName = HeaderName::from_static("split-warnings");
 

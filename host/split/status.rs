@@ -17,12 +17,12 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_market::Money;
-use compute_slices::queue::{TaskPhase, TaskStatus};
-use compute_slices::routes::schema::TaskErrorBody;
-use compute_slices::routes::slices::output::RunOutputQuery;
-use compute_slices::routes::slices::tasks::{no_such_task, parse_task};
-use compute_slices::runs::{RunState, withdrawn_output};
-use compute_slices::service::SliceService;
+use compute_tasks::queue::{TaskPhase, TaskStatus};
+use compute_tasks::routes::schema::TaskErrorBody;
+use compute_tasks::routes::slices::output::RunOutputQuery;
+use compute_tasks::routes::slices::tasks::{no_such_task, parse_task};
+use compute_tasks::runs::{RunState, withdrawn_output};
+use compute_tasks::service::SliceService;
 
 /// The split jobs of a node's clients.
 #[derive(Clone)]

@@ -14,9 +14,8 @@ use crate::report::{CheckedPart, PartStatus, VerifyReport, fault};
 use crate::rerun::{Rerunner, try_in_parallel};
 use crate::signers::Signers;
 use compute_base::node_files::NodeFiles;
-use compute_batch::tree::HashWriter;
-use compute_layout::SENDERS_PROGRAM;
-use compute_slices::verdict::Verdict;
+use compute_files::tree::HashWriter;
+use compute_layout::{SENDERS_PROGRAM, Verdict};
 
 /// The work of a check beyond signatures, links and files.
 pub enum CheckDepth<'a> {

@@ -17,10 +17,10 @@ use crate::report::{CheckedPart, PartStatus, VerifyReport};
 use crate::rerun::Rerunner;
 use crate::signers::Signers;
 use compute_agents::Journal;
-use compute_batch::inputs::{
+use compute_files::inputs::{
     InputFile, InputFilter, WantedFiles, is_hidden, path_ends, sources_of,
 };
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 
 /// Most completions that one process checks, with one prefix cache.
 const ANSWERS_MAX: usize = 64;

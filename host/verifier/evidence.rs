@@ -10,10 +10,10 @@ use crate::report::{CheckedPart, PartRole};
 use compute_agents::OutsideChange;
 use compute_base::digest::Digest;
 use compute_base::key::PublicKey;
-use compute_batch::inputs::InputFilter;
+use compute_files::inputs::InputFilter;
+use compute_jobs::job::{Asset, BuiltInModule};
+use compute_layout::Verdict;
 use compute_proof::SliceProof;
-use compute_slices::job::{Asset, BuiltInModule};
-use compute_slices::verdict::Verdict;
 use compute_split::RecordRule;
 
 /// The files in the user's hands.

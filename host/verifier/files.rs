@@ -10,7 +10,7 @@ use anyhow::{Context as _, ensure};
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_base::storage::digest_of;
-use compute_batch::inputs::{InputFile, InputFilter, WantedFiles};
+use compute_files::inputs::{InputFile, InputFilter, WantedFiles};
 use compute_interface::exclude::{is_system_file, is_unreadable};
 use compute_layout::ResultLayout;
 use compute_layout::paths::is_of_system;

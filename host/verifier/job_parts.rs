@@ -14,21 +14,21 @@ use crate::report::fault;
 use compute_agents::known::KnownProgram;
 use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
-use compute_batch::assets::{open_asset, read_asset};
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{Session, tree};
-use compute_layout::{JobWording, assets_of, program_name};
-use compute_models::{HubName, Model, Models};
-use compute_proof::{Job, likely_args};
-use compute_rerun::{GuestReader, NamedGuest};
-use compute_sandbox::limits::Limits;
-use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
-use compute_slices::batch::StoredAssets as _;
-use compute_slices::job::{
+use compute_files::assets::{open_asset, read_asset};
+use compute_files::job_inputs::JobInputArgs;
+use compute_files::tree;
+use compute_jobs::job::{
     Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, limits_of,
 };
-use compute_slices::modules::{ProofParts, StoredError};
-use compute_slices::verdict::Verdict;
+use compute_jobs::modules::{ProofParts, StoredError};
+use compute_layout::{JobWording, Verdict, assets_of, program_name};
+use compute_models::{HubName, Model, Models};
+use compute_proof::{Job, likely_args};
+use compute_remote::Session;
+use compute_rerun::{GuestReader, NamedGuest};
+use compute_runner::batch::StoredAssets as _;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 
 /// Remedy for a user who names another guest than that of a proof.
 pub const COMPARE_WITH_RESULTS: &str =

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::files::{blob_at, has_digest, is_system_path, walk};
 use crate::outputs::{FoundOutputs, OutputPlace, TreeFiles, normal_path, tree_at};
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport, fault};
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 
 pub struct OutputCheck<'a> {
     found: &'a FoundOutputs<'a>,

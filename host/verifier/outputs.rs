@@ -11,7 +11,7 @@ use crate::evidence::{Evidence, EvidenceKind, HeldFiles, StepKind};
 use crate::files::{has_digest, has_extension, is_same_path, is_system_path, siblings, walk};
 use crate::job_parts::workload_of;
 use compute_base::digest::Digest;
-use compute_batch::tree::HashWriter;
+use compute_files::tree::HashWriter;
 pub use compute_layout::is_tree;
 use compute_layout::paths::normal_name;
 use compute_layout::{MediaConverter, ResultLayout, split_texts};

@@ -9,7 +9,7 @@ use anyhow::{Context as _, ensure};
 use crate::directory::names_of;
 use crate::evidence::{Evidence, EvidenceKind};
 use crate::files::{FileIndex, absolute, blob_at, candidates, stem_of};
-use compute_batch::inputs::{InputFile, InputFilter, NoInputs, WantedFiles, path_ends, sources_of};
+use compute_files::inputs::{InputFile, InputFilter, NoInputs, WantedFiles, path_ends, sources_of};
 use compute_proof::Blob;
 
 pub struct OwnInputs {

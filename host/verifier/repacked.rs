@@ -110,7 +110,7 @@ impl ProofSearch<'_> {
 
     fn in_archive(self, head: &[u8], file: &mut dyn BufRead) -> io::Result<bool> {
         Ok(match head {
-            [0x1f, 0x8b, ..] => self.in_file(&mut compute_slices::gzip::GzipReader::new(file)),
+            [0x1f, 0x8b, ..] => self.in_file(&mut compute_jobs::gzip::GzipReader::new(file)),
             [b'B', b'Z', b'h', ..] => self.in_file(&mut bzip2_rs::DecoderReader::new(file)),
             [0xfd, b'7', b'z', b'X', b'Z', ..] => {
                 self.in_file(&mut XzReader::new_mem_limit(file, true, DICTIONARY_BYTES_MAX >> 10))

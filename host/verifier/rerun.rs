@@ -15,13 +15,13 @@ use crate::outputs::TreeFiles;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport, fault};
 use crate::v8::{V8, recheck_in_v8};
 use compute_base::process::cores;
-use compute_batch::assets::read_asset;
+use compute_files::assets::read_asset;
 use compute_interface::terminal::progress_bar;
+use compute_layout::Verdict;
 use compute_proof::SliceProof;
 use compute_remote::SampleSize;
 use compute_rerun::{AnswerCheck, JobInputs, SliceSource, Verifier};
 use compute_sandbox::EngineKind;
-use compute_slices::verdict::Verdict;
 
 /// Engines that check a proof.
 #[derive(Clone)]

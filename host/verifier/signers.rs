@@ -4,7 +4,7 @@ use anyhow::bail;
 
 use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_base::key::{KeyName, KeyOwner, KnownKeys, PublicKey};
-use compute_batch::Session;
+use compute_remote::Session;
 
 pub struct Signers {
     pub owners: KnownKeys,

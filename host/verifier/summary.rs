@@ -15,7 +15,7 @@ use crate::results::CheckedResult;
 use crate::signers::Signers;
 use compute_base::digest::Digest;
 use compute_base::text::short_list;
-use compute_batch::inputs::InputFile;
+use compute_files::inputs::InputFile;
 use compute_interface::figures::counted;
 use compute_layout::paths::normal_name;
 use compute_sandbox::{DEFAULT_INPUT_NAME, has_input_alias};

@@ -11,13 +11,13 @@ use anyhow::Context as _;
 use flate2::write::GzDecoder;
 
 use crate::nodejs;
+use compute_jobs::export::{CHECKER, JAVASCRIPT_PACKAGE};
+use compute_jobs::job::COPIED_BYTES_MAX;
+use compute_layout::Verdict;
 use compute_proof::SliceProof;
 use compute_rerun::{JobInputs, SliceSource};
 use compute_sandbox::deny_changes;
 use compute_sandbox::mapped::read_whole;
-use compute_slices::export::{CHECKER, JAVASCRIPT_PACKAGE};
-use compute_slices::job::COPIED_BYTES_MAX;
-use compute_slices::verdict::Verdict;
 
 pub const V8: &str = "v8";
 

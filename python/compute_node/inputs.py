@@ -1,4 +1,4 @@
-"""Selects inputs, and names their results, as the commands do: host/batch/inputs.rs."""
+"""Selects inputs, and names their results, as the commands do: host/files/inputs.rs."""
 
 from __future__ import annotations
 

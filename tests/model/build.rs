@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-const SOURCES: [&str; 2] = ["base/storage/group_commit.rs", "slices/runner/single_flight.rs"];
+const SOURCES: [&str; 2] = ["base/storage/group_commit.rs", "runner/single_flight.rs"];
 
 fn main() {
     // Relative to this package, because a cached script may run in another checkout.

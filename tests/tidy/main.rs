@@ -258,7 +258,7 @@ fn built_for(package: &str) -> BTreeSet<String> {
 
 #[test]
 fn an_edit_of_a_kernel_rebuilds_no_courier() {
-    assert!(built_for("slices").contains("matmul"));
+    assert!(built_for("jobs").contains("matmul"));
     for package in ["base", "proof", "interface", "prices", "market", "courier"] {
         let built = built_for(package);
         for kernel in ["matmul", "decoder"] {

@@ -11,7 +11,7 @@ use super::{Journal, append};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
-use compute_slices::job::SlicePart;
+use compute_jobs::job::SlicePart;
 use compute_view::session::{StateLayer, StepFile, StepHead};
 
 /// Least mean length of parts. The node opens each several times, so shorter ones are copied.

@@ -10,10 +10,10 @@ use super::{content, schema};
 use crate::session::{ToolClient, run_on};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_batch::of_module;
+use compute_jobs::job::LimitsChoice;
+use compute_remote::of_module;
+use compute_runner::batch::BatchRequest;
 use compute_sandbox::ComponentSummary;
-use compute_slices::batch::BatchRequest;
-use compute_slices::job::LimitsChoice;
 
 /// Longest name of a tool, with room for a number: providers of models accept 64 bytes.
 const NAME_BYTES_MAX: usize = 60;

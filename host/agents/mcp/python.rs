@@ -13,7 +13,7 @@ use crate::leaks::LeakWatch;
 use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::session::{PythonSession, RUN_PYTHON, StepCall, StepLimits, ToolClient};
 use compute_base::blocking::blocking;
-use compute_slices::modules::ModuleName;
+use compute_jobs::modules::ModuleName;
 
 #[derive(Clone)]
 pub struct PythonTool {

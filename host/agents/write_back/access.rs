@@ -9,7 +9,7 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use compute_batch::privacy::POSIX_ACL;
+use compute_files::privacy::POSIX_ACL;
 
 /// Permissions of the group and of others.
 pub const SHARED_BITS: u32 = 0o077;

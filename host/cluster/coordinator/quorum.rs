@@ -18,8 +18,8 @@ use crate::runner::{
     ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner, Pay, RunResult,
 };
 use crate::sent_run::{MemberEnd, RunContents, SHORT_BYTES, SentRun};
+use compute_layout::Verdict;
 use compute_rerun::Finding;
-use compute_slices::verdict::Verdict;
 
 /// Rounds in which members that were wrong or failed are replaced by others.
 const ROUNDS_MAX: usize = 4;

@@ -8,7 +8,7 @@ use crate::job::Tenant;
 use crate::runner::{RunProgress, WorkloadRunner};
 use crate::sent_run::SentRun;
 use crate::tasks::SliceQueue;
-use compute_slices::queue::{TaskId, TaskPhase, TaskStoreError};
+use compute_tasks::queue::{TaskId, TaskPhase, TaskStoreError};
 
 impl Coordinator {
     /// Returns a sentence for each reason; `None` if there is no such task. Reads the disk.

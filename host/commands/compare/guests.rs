@@ -12,12 +12,13 @@ use crate::step::{JobStep, runtime_for};
 use crate::{guest, runtime};
 use compute_agents::Runtimes;
 use compute_agents::known::{PYTHON, QUICKJS};
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{Session, Spool};
 use compute_compare::ComparedGuest;
+use compute_files::Spool;
+use compute_files::job_inputs::JobInputArgs;
+use compute_jobs::job::{Allowance, JobSpec, RunSettings, Workload, built_in};
+use compute_remote::Session;
 use compute_rerun::{GuestReader, NamedGuest, Verifier};
 use compute_sandbox::{OutputSource, ROOT_TREE};
-use compute_slices::job::{Allowance, JobSpec, RunSettings, Workload, built_in};
 
 impl CompareArgs {
     pub(super) fn compared_guests(

@@ -11,13 +11,14 @@ use crate::print_error;
 use crate::program::{self, ProgramLanguage};
 use compute_agents::known::KnownProgram;
 use compute_base::node_files::NodeFiles;
-use compute_batch::earlier_results::skip_results;
-use compute_batch::inputs::WantedFiles;
-use compute_batch::result_names::result_names;
-use compute_batch::{Session, Spool};
 use compute_compare::ComparedInput;
+use compute_files::Spool;
+use compute_files::earlier_results::skip_results;
+use compute_files::inputs::WantedFiles;
+use compute_files::result_names::result_names;
+use compute_jobs::job::Workload;
+use compute_remote::Session;
 use compute_rerun::SliceSource;
-use compute_slices::job::Workload;
 
 const REMEDY: &str = "name each guest with --guest, and all paths are inputs";
 

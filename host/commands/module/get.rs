@@ -13,10 +13,10 @@ use crate::{ExitStatus, print_error, runtime};
 use compute_agents::known::{FetchedProgram, KnownProgram};
 use compute_agents::python_data::{self, BuiltRuntime, Version};
 use compute_agents::{Runtimes, StoredRuntime, warm_up};
-use compute_batch::{Session, with_local_client};
+use compute_jobs::job::LimitsChoice;
+use compute_jobs::modules::LaterCompiler;
+use compute_remote::{Session, with_local_client};
 use compute_sandbox::THIS_PROGRAM;
-use compute_slices::job::LimitsChoice;
-use compute_slices::modules::LaterCompiler;
 
 #[derive(Args)]
 pub struct GetArgs {

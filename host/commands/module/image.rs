@@ -8,10 +8,10 @@ use crate::waiting::while_showing;
 use compute_agents::python_data::{IMAGE_PATH, Version};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_batch::{Session, of_module, run_one, with_local_client};
+use compute_jobs::job::LimitsChoice;
+use compute_remote::{Session, of_module, run_one, with_local_client};
+use compute_runner::batch::{AssetSource, BatchFile, BatchRequest};
 use compute_sandbox::{Outcome, OutputSource, ROOT_TREE, WorldSettings};
-use compute_slices::batch::{AssetSource, BatchFile, BatchRequest};
-use compute_slices::job::LimitsChoice;
 
 /// The job takes no limit from the config. It needs less than half of each of these.
 const BYTES_MAX: u64 = 256 << 20;

@@ -7,11 +7,10 @@ use anyhow::{Context as _, bail};
 use crate::guest;
 use compute_agents::known::{FetchedProgram, KnownProgram};
 use compute_base::digest::Digest;
-use compute_batch::Session;
-use compute_batch::assets::read_asset;
+use compute_files::assets::read_asset;
 use compute_interface::client::BlockingClient;
 use compute_interface::remote::{RemoteName, Remotes};
-use compute_remote::modules as remote;
+use compute_remote::{Session, modules as remote};
 use compute_verifier::{GivenParts, JobParts, PathKind, pack};
 
 /// Reads a program from the remote with the name `source`, or else from that path.

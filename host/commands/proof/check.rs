@@ -15,12 +15,13 @@ use crate::{ExitStatus, print, print_error, print_one, printable};
 use compute_base::key::KeyOwner;
 use compute_base::program;
 use compute_base::time::timestamp;
-use compute_batch::inputs::InputFilter;
-use compute_batch::{Session, Spool};
+use compute_files::Spool;
+use compute_files::inputs::InputFilter;
 use compute_media::VideoProof;
 use compute_proof::{SliceProof, likely_args};
-use compute_slices::routes::slices::media::media_type;
+use compute_remote::Session;
 use compute_split::SplitProof;
+use compute_tasks::routes::slices::media::media_type;
 use compute_verifier::{
     AnyProof, CheckDepth, Evidence, EvidenceKind, HeldFiles, NotValid, PartRole, PartStatus,
     Signers, StepSummary, describe_owner, describe_run,

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use super::privacy::Privacy;
 use crate::print_error;
 use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, describe_files, files_of_steps};
-use compute_batch::left_out::first_of;
+use compute_files::left_out::first_of;
 use compute_verifier::pack::{EntryContent, PackContents};
 
 #[derive(Args)]

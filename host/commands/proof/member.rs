@@ -6,10 +6,9 @@ use anyhow::Context as _;
 use clap::Args;
 
 use crate::{ExitStatus, print, print_error};
-use compute_batch::{ApiPart, Session};
 use compute_interface::client::BlockingClient;
 use compute_interface::remote::RemoteName;
-use compute_remote::member_proof;
+use compute_remote::{ApiPart, Session, member_proof};
 use compute_verifier::AnyProof;
 
 #[derive(Args)]

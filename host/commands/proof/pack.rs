@@ -13,8 +13,9 @@ use crate::proof_args::ProofArgs;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, print, print_one};
 use compute_base::storage::digest_of;
-use compute_batch::{NewFiles, Session, Spool};
-use compute_slices::export::EntrySource as _;
+use compute_files::{NewFiles, Spool};
+use compute_jobs::export::EntrySource as _;
+use compute_remote::Session;
 use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{Evidence, PathKind, Signers, stem_of};
 

@@ -17,12 +17,13 @@ use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
 use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, shown_files, shown_page};
 use compute_base::digest::Digest;
-use compute_batch::assets::open_asset;
-use compute_batch::job_inputs::JobInputArgs;
-use compute_batch::{NewFiles, Session, Spool};
+use compute_files::assets::open_asset;
+use compute_files::job_inputs::JobInputArgs;
+use compute_files::{NewFiles, Spool};
+use compute_jobs::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
+use compute_layout::Verdict;
 use compute_layout::pack::STATIC_TITLE;
-use compute_slices::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
-use compute_slices::verdict::Verdict;
+use compute_remote::Session;
 use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{
     AnyProof, Evidence, EvidenceKind, HeldFiles, JobParts, OpenedResult, PartRole, PathKind,

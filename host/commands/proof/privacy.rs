@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use crate::print_error;
 use compute_agents::SensitiveFiles;
-use compute_batch::NewFiles;
-use compute_batch::privacy::private_outside;
+use compute_files::NewFiles;
+use compute_files::privacy::private_outside;
 
 pub struct Privacy {
     /// `pack` or `page`.

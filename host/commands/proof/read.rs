@@ -6,9 +6,10 @@ use std::path::Path;
 use crate::proof_args::ProofArgs;
 use crate::verdict::{exit_status, worst};
 use crate::{ExitStatus, print_error};
-use compute_batch::inputs::InputFilter;
-use compute_batch::{Session, Spool};
-use compute_slices::verdict::Verdict;
+use compute_files::Spool;
+use compute_files::inputs::InputFilter;
+use compute_layout::Verdict;
+use compute_remote::Session;
 use compute_verifier::{
     AnyProof, CheckedPart, CheckedResult, EvidenceKind, HeldFiles, NotValid, OpenedResult,
     OwnInputs, PartRole, PartStatus, PathKind, ProofFile, ResultWalk, Signers, VerifyReport,

@@ -11,17 +11,17 @@ use crate::waiting::while_showing;
 use crate::{guest, print_error};
 use compute_agents::Runtimes;
 use compute_agents::known::KnownProgram;
-use compute_batch::Session;
-use compute_batch::assets::open_asset;
+use compute_files::assets::open_asset;
+use compute_jobs::job::{Asset, RunSettings, built_in, is_reference, limits_of};
+use compute_remote::Session;
 use compute_rerun::{
     GuestReader, JobInputs, SliceSource, Verifier, backtrace_of_proof, has_backtrace,
     is_backtrace_quick,
 };
+use compute_runner::RunResult;
+use compute_runner::batch::{AssetSource, BatchRequest, GuestSource, StoredAssets as _};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, SCRIPT_ASSET, WorldSettings};
-use compute_slices::batch::{AssetSource, BatchRequest, GuestSource, StoredAssets as _};
-use compute_slices::job::{Asset, RunSettings, built_in, is_reference, limits_of};
-use compute_slices::runner::RunResult;
 
 /// Longest slice that is hashed again unasked: about a second.
 const QUICK_SLICE_BYTES_MAX: u64 = 1 << 30;

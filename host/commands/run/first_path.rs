@@ -9,9 +9,9 @@ use super::RunArgs;
 use crate::program::{self, ProgramLanguage};
 use crate::{guest, print_error};
 use compute_agents::known::KnownProgram;
-use compute_batch::Session;
-use compute_batch::inputs::WantedFiles;
-use compute_slices::job::Workload;
+use compute_files::inputs::WantedFiles;
+use compute_jobs::job::Workload;
+use compute_remote::Session;
 
 impl RunArgs {
     /// Moves a first path that is a program to its option, unless the command has a guest.

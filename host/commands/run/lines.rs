@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use compute_slices::batch::Failure;
-use compute_slices::runner::RunAnswer;
+use compute_runner::RunAnswer;
+use compute_runner::batch::Failure;
 
 /// Formats `HASH  FILE` as `b3sum` does, with the outcome's code instead of the hash if there is
 /// none. Returns nothing for an error.

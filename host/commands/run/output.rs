@@ -11,8 +11,8 @@ use anyhow::Context as _;
 use indicatif::HumanBytes;
 
 use crate::{ExitStatus, print, print_error, printable};
+use compute_runner::RunResult;
 use compute_sandbox::{ArchiveContent, OutputSource, read_archive};
-use compute_slices::runner::RunResult;
 
 /// Limits of an output that is shown unasked: about one screen.
 pub const PREVIEW_BYTES_MAX: u64 = 4 << 10;

@@ -13,9 +13,10 @@ use super::{RunArgs, output, request};
 use crate::step::{self, JobStep};
 use crate::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
-use compute_batch::{BatchProgress, BatchReporter, Session, WorkBar};
-use compute_slices::batch::{BatchRequest, Failure, SliceReport};
-use compute_slices::runner::{RunAnswer, RunResult};
+use compute_files::{BatchProgress, WorkBar};
+use compute_remote::{BatchReporter, Session};
+use compute_runner::batch::{BatchRequest, Failure, SliceReport};
+use compute_runner::{RunAnswer, RunResult};
 
 /// Reports each slice to the user.
 pub struct RunReporter<'a> {

@@ -9,14 +9,15 @@ use super::{RunArgs, new_files};
 use crate::step::JobStep;
 use compute_base::digest::Digest;
 use compute_base::private_file;
-use compute_batch::inputs::InputFile;
-use compute_batch::result_names::ResultPlaces;
-use compute_batch::{NewContent, NewFiles, Session};
+use compute_files::inputs::InputFile;
+use compute_files::result_names::ResultPlaces;
+use compute_files::{NewContent, NewFiles};
+use compute_jobs::job::built_in_named;
 use compute_layout::ResultLayout;
 use compute_proof::Blob;
+use compute_remote::Session;
+use compute_runner::{RunAnswer, RunResult};
 use compute_sandbox::WorldSettings;
-use compute_slices::job::built_in_named;
-use compute_slices::runner::{RunAnswer, RunResult};
 
 /// Writes the results of slices to a directory.
 pub struct ResultFiles {

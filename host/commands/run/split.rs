@@ -29,17 +29,18 @@ use compute_agents::known::QUICKJS;
 use compute_base::digest::Digest;
 use compute_base::process::cores;
 use compute_base::quantity::{counts, sizes};
-use compute_batch::assets::read_asset;
-use compute_batch::inputs::WantedFiles;
-use compute_batch::output_directory::make_output_directory;
-use compute_batch::result_names::ResultPlaces;
-use compute_batch::{BatchClient, NewContent, NewFiles, Session, WorkSample, with_client};
+use compute_files::assets::read_asset;
+use compute_files::inputs::WantedFiles;
+use compute_files::output_directory::make_output_directory;
+use compute_files::result_names::ResultPlaces;
+use compute_files::{NewContent, NewFiles};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::is_broken_pipe;
+use compute_jobs::job::built_in;
 use compute_layout::ResultLayout;
+use compute_remote::{BatchClient, Session, WorkSample, with_client};
+use compute_runner::batch::{BatchRequest, Failure, GuestSource};
 use compute_sandbox::OutputSource;
-use compute_slices::batch::{BatchRequest, Failure, GuestSource};
-use compute_slices::job::built_in;
 use compute_split::checks::digest_of_file;
 use compute_split::{
     CutInputs, GuestFailure, NO_SAMPLE, PartFiles, RecordFormat, RuleChoice, SplitJob, SplitResult,

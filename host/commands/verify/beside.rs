@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::VerifyArgs;
-use compute_batch::Session;
+use compute_remote::Session;
 use compute_verifier::{
     CheckDepth, Evidence, HeldFiles, OpenedResult, PartRole, PartStatus, Signers, check,
 };

@@ -10,7 +10,8 @@ use super::guests::guests;
 use super::show::print_verdict_text;
 use crate::{ExitStatus, guest, print};
 use compute_base::node_files::read_up_to;
-use compute_batch::{NewFiles, Session, Spool};
+use compute_files::{NewFiles, Spool};
+use compute_remote::Session;
 use compute_rerun::{DiffSide, TraceFile};
 
 /// Largest trace file.

@@ -11,15 +11,15 @@ use crate::{ExitStatus, guest, matrix, print, print_error};
 use compute_agents::{Runtimes, StoredRuntime};
 use compute_base::digest::Digest;
 use compute_base::private_file::judged_as_owner_of;
-use compute_batch::{Session, warn_of_weak_confinement};
 use compute_interface::figures::counted;
 use compute_interface::table::Heading::{Number, Status, Text};
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::progress_bar;
+use compute_jobs::modules::{ModuleKey, ModulesError, StoredModules};
+use compute_remote::{Session, warn_of_weak_confinement};
 use compute_rerun::{GuestReader, Verifier};
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{CodeTier, CompileEngine, Confinement, KernelFeature, THIS_PROGRAM};
-use compute_slices::modules::{ModuleKey, ModulesError, StoredModules};
 
 #[derive(Args)]
 pub struct DoctorArgs {

@@ -12,18 +12,19 @@ use super::{BAR, VerifyArgs};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, guest, matrix, print_error};
 use compute_base::text::printable;
-use compute_batch::inputs::InputFile;
-use compute_batch::{Session, Spool};
 use compute_compare::{
     ComparedGuest, ComparedInput, Comparison, ComparisonReport, ComparisonRules, Matrix,
     ReportOptions, RunCount,
 };
+use compute_files::Spool;
+use compute_files::inputs::InputFile;
 use compute_interface::color;
 use compute_interface::terminal::progress_bar;
+use compute_jobs::job::Workload;
+use compute_layout::Verdict;
+use compute_remote::Session;
 use compute_rerun::{GuestReader, JobInputs, NamedGuest, Verifier};
 use compute_sandbox::EngineKind;
-use compute_slices::job::Workload;
-use compute_slices::verdict::Verdict;
 use compute_verifier::HeldFiles;
 
 pub fn compare(

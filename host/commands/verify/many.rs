@@ -12,8 +12,8 @@ use crate::program::ProgramLanguage;
 use crate::verdict::worst;
 use crate::{ExitStatus, print_error};
 use compute_base::digest::Digest;
-use compute_batch::Session;
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
+use compute_remote::Session;
 use compute_verifier::{
     COMPARE_WITH_RESULTS, CheckedResult, OpenedResult, OwnInputs, PathKind, ProofDirectory,
     RerunOptions, ResultWalk, Signers, VerifyReport, VerifySummary, WalkEvent,

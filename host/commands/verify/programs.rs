@@ -9,7 +9,7 @@ use super::beside::hint_at_proof;
 use crate::print_error;
 use crate::program::{self, ProgramLanguage};
 use compute_agents::known::QUICKJS;
-use compute_batch::Session;
+use compute_remote::Session;
 use compute_verifier::{COMPARE_WITH_RESULTS, PathKind};
 
 /// Remedy for a user who names guests and inputs, but no proof.

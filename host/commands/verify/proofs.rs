@@ -8,9 +8,9 @@ use super::many::{ManyResults, PAGE_NOT_CHECKED, STEP_NEEDS_SESSION};
 use super::show::VerdictPrinter;
 use super::{EXTRACT_NEEDS_PACK, VerifyArgs};
 use crate::{ExitStatus, guest, print_error};
-use compute_batch::privacy::private_outside;
-use compute_batch::{NewFiles, Session};
-use compute_remote::SampleSize;
+use compute_files::NewFiles;
+use compute_files::privacy::private_outside;
+use compute_remote::{SampleSize, Session};
 use compute_split::SplitProof;
 use compute_verifier::{
     CheckDepth, Evidence, EvidenceKind, HeldFiles, OpenedResult, PathKind, ProofDirectory,

@@ -10,11 +10,10 @@ use super::{VerifyArgs, proofs};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print_error, proof};
 use compute_base::digest::Digest;
-use compute_batch::Session;
-use compute_batch::inputs::InputFilter;
+use compute_files::inputs::InputFilter;
 use compute_market::command_line::ProofSampling;
 use compute_proof::Claim;
-use compute_remote::SampleSize;
+use compute_remote::{SampleSize, Session};
 use compute_verifier::{HeldFiles, ProofDirectory};
 
 /// Ids of the options that have no effect without --inputs.

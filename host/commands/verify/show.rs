@@ -9,7 +9,7 @@ use compute_agents::{OutsideChange, OutsideChangeKind};
 use compute_base::text::short_list;
 use compute_interface::color;
 use compute_interface::terminal::is_broken_pipe;
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 use compute_verifier::pack::UnpackedFiles;
 use compute_verifier::{
     CheckedPart, Evidence, EvidenceKind, JobParts, PartRole, PartStatus, StepSummary, VerifyReport,

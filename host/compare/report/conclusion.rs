@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use compute_interface::figures::counted;
+use compute_layout::Verdict;
 use compute_sandbox::Outcome;
-use compute_slices::verdict::Verdict;
 
 use super::inputs::InputCounts;
 use super::{ComparisonReport, NamedDependence, ReportOptions};

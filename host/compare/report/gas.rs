@@ -1,7 +1,7 @@
 //! The gas of each side, on the inputs on which all have succeeded. A failed run forfeits gas, so
 //! it says nothing about cost.
 
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 use serde::Serialize;
 
 use crate::comparison::{ResultSummary, TrialRecord};

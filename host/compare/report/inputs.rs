@@ -1,6 +1,6 @@
 //! The verdict on each input, and their counts.
 
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 use serde::Serialize;
 
 use super::{ReportOptions, as_fields};

@@ -3,7 +3,7 @@
 use std::mem::discriminant;
 
 use compute_base::text::printable;
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 use maud::{Markup, html};
 
 use super::ComparisonReport;

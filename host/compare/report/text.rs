@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use compute_base::program;
 use compute_base::text::{printable, short_list};
 use compute_interface::figures::{count, counted};
-use compute_slices::verdict::Verdict;
+use compute_layout::Verdict;
 use textwrap::{Options, WordSplitter};
 
 use super::ComparisonReport;

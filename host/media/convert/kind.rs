@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 
-use compute_batch::inputs::AUDIO_EXTENSIONS;
+use compute_files::inputs::AUDIO_EXTENSIONS;
+use compute_jobs::job::{AUDIO, BuiltInModule, IMAGE, MUX};
 use compute_layout::{MediaConverter, format_of};
-use compute_slices::job::{AUDIO, BuiltInModule, IMAGE, MUX};
 
 pub struct MediaKind {
     pub module: &'static BuiltInModule,

@@ -6,8 +6,8 @@ use runtime::outputs::require_distinct;
 
 use super::kind::MediaKind;
 use crate::options::{check_conversion, check_images};
+use compute_jobs::job::IMAGE;
 use compute_layout::{MediaConverter, format_of};
-use compute_slices::job::IMAGE;
 
 /// Returns the name of each output. Several outputs of one format get their size into the name.
 pub fn of(all: &[String], converter: MediaConverter) -> Vec<String> {

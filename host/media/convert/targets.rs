@@ -13,11 +13,11 @@ use super::kind::{MediaKind, VIDEOS};
 use super::names;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
-use compute_batch::earlier_results::warn_of_earlier;
-use compute_batch::inputs::{InputFilter, InputList, NoInputs, WantedFiles};
-use compute_batch::left_out::count_by_extension;
-use compute_batch::result_names::mirrored_names;
-use compute_batch::{NewFiles, tree};
+use compute_files::earlier_results::warn_of_earlier;
+use compute_files::inputs::{InputFilter, InputList, NoInputs, WantedFiles};
+use compute_files::left_out::count_by_extension;
+use compute_files::result_names::mirrored_names;
+use compute_files::{NewFiles, tree};
 use compute_layout::ResultLayout;
 use compute_sandbox::{ArchiveContent, ArchiveEntry, is_file_name, read_archive};
 
@@ -348,7 +348,7 @@ fn distinguish(sources: &mut [Source], kind: &MediaKind) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use compute_batch::MadeFiles;
+    use compute_files::MadeFiles;
 
     /// Returns the paths of the new images of `files`, relative to their common directory.
     fn targets(files: &[&str], out: Option<&str>, to: &str) -> Vec<String> {

@@ -22,10 +22,11 @@ use crate::video::proof::VideoProof;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
-use compute_batch::{BatchClient, NewFiles, Session, WorkSample, with_client};
+use compute_files::NewFiles;
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, print, print_error};
 use compute_layout::ResultLayout;
+use compute_remote::{BatchClient, Session, WorkSample, with_client};
 use compute_split::GuestFailure;
 
 /// A video to make.

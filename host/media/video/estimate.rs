@@ -4,8 +4,8 @@ use std::fs::File;
 use std::path::Path;
 
 use anyhow::Context as _;
-use compute_batch::EstimatedWork;
 use compute_proof::Claim;
+use compute_remote::EstimatedWork;
 use tempfile::NamedTempFile;
 
 use super::converter::{VideoConverter, VideoOrder};

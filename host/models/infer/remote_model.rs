@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use compute_batch::{ApiPart, Session};
 use compute_interface::operation::Operation;
-use compute_slices::batch::AssetSource;
+use compute_remote::{ApiPart, Session};
+use compute_runner::batch::AssetSource;
 use serde::{Deserialize, Serialize};
 
 use crate::model::Model;

@@ -13,12 +13,13 @@ use super::{InferArgs, NOTES_MAX};
 use crate::model::Model;
 use crate::notes;
 use compute_base::digest::Digest;
-use compute_batch::result_names::ResultPlaces;
-use compute_batch::{BatchProgress, BatchReporter, FileEnd, FilesSummary, NewFiles};
+use compute_files::result_names::ResultPlaces;
+use compute_files::{BatchProgress, FileEnd, FilesSummary, NewFiles};
 use compute_interface::terminal::{ExitStatus, print};
 use compute_layout::ResultLayout;
-use compute_slices::batch::SliceReport;
-use compute_slices::runner::{CacheSource, RunAnswer};
+use compute_remote::BatchReporter;
+use compute_runner::batch::SliceReport;
+use compute_runner::{CacheSource, RunAnswer};
 
 /// Prints the outputs, or writes them.
 pub struct InferReporter<'a> {

@@ -4,7 +4,7 @@ use utoipa::openapi::path::{Operation, ParameterIn};
 use utoipa::openapi::{Header, Object, OpenApi, RefOr, Response, Type};
 use utoipa::{IntoParams as _, Modify};
 
-use compute_slices::job::LimitsChoice;
+use compute_jobs::job::LimitsChoice;
 
 const ERRORS: [(&str, &str); 5] = [
     (

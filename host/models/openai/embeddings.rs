@@ -17,7 +17,7 @@ use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
-use compute_slices::job::LimitsChoice;
+use compute_jobs::job::LimitsChoice;
 
 const OTHER_FIELDS: KnownFields = KnownFields { harmless: &["keep_alive"], unsupported: &[] };
 

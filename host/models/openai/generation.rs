@@ -29,9 +29,9 @@ use compute_interface::auth::Caller;
 use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
+use compute_jobs::job::{LimitsChoice, Slice, SliceId, Tenant};
 use compute_proof::Blob;
-use compute_slices::job::{LimitsChoice, Slice, SliceId, Tenant};
-use compute_slices::runner::RunProgress;
+use compute_runner::RunProgress;
 
 /// Starts of the workload's messages for more tokens than the context or the memory limit allows.
 const CONTEXT_IS_FULL: [&str; 2] = ["the prompt has ", "the KV cache of "];

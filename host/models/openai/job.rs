@@ -18,17 +18,17 @@ use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
 use compute_interface::spool::BodySpool;
-use compute_sandbox::WorldSettings;
-use compute_slices::defaults::PolicyRefusal;
-use compute_slices::job::{
+use compute_jobs::job::{
     Allowance, JobSpec, LimitsChoice, Placement, Policy, PolicyChoice, RunOptions, RunRequest,
     RunSettings, Slice, Workload,
 };
-use compute_slices::policy_warning::PolicyWarning;
-use compute_slices::routes::remedy::Remedies;
-use compute_slices::routes::slices::{guest_failed, of_run};
-use compute_slices::runner::{RunAnswer, RunError};
-use compute_slices::runs::check_limits;
+use compute_runner::defaults::PolicyRefusal;
+use compute_runner::policy_warning::PolicyWarning;
+use compute_runner::{RunAnswer, RunError};
+use compute_sandbox::WorldSettings;
+use compute_tasks::routes::remedy::Remedies;
+use compute_tasks::routes::slices::{guest_failed, of_run};
+use compute_tasks::runs::check_limits;
 
 /// Reads a JSON request body. `memory` counts its bytes.
 pub async fn read<T: DeserializeOwned>(

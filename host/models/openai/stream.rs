@@ -17,10 +17,10 @@ use super::{error_of, proof_headers};
 use crate::streamed_text::{StreamedText, TurnText};
 use compute_base::shares::Share;
 use compute_interface::problem::HttpProblem;
+use compute_jobs::job::{SliceId, Tenant};
 use compute_market::{Order, within};
-use compute_slices::job::{SliceId, Tenant};
-use compute_slices::routes::slices::events::{HEARTBEAT, OF_STREAMS};
-use compute_slices::runner::{RunAnswer, RunError, RunPart, StreamingRun};
+use compute_runner::{RunAnswer, RunError, RunPart, StreamingRun};
+use compute_tasks::routes::slices::events::{HEARTBEAT, OF_STREAMS};
 
 /// Marks the end of a stream whose events have no types.
 const LAST: &str = "[DONE]";

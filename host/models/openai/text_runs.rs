@@ -13,7 +13,7 @@ use crate::service::ModelService;
 use crate::store::ModelTask;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
-use compute_slices::job::{LimitsChoice, Slice, SliceId};
+use compute_jobs::job::{LimitsChoice, Slice, SliceId};
 
 /// Most texts of a request, as at OpenAI.
 const TEXTS_MAX: usize = 2_048;

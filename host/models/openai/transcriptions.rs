@@ -27,12 +27,12 @@ use compute_interface::body::{FormReader, UploadSource, is_form};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
 use compute_interface::spool::SpooledFile;
+use compute_jobs::job::{LimitsChoice, Slice, SliceError, SliceId};
 use compute_proof::Blob;
 use compute_sandbox::Input as _;
 use compute_sandbox::digest::HashThreads;
-use compute_slices::job::{LimitsChoice, Slice, SliceError, SliceId};
-use compute_slices::routes::slices::of_run;
-use compute_slices::routes::slices::upload::{ReceivedSlice, RunSink, SliceSink as _};
+use compute_tasks::routes::slices::of_run;
+use compute_tasks::routes::slices::upload::{ReceivedSlice, RunSink, SliceSink as _};
 
 /// Most parts of the form, and the longest part that is no file.
 const PARTS_MAX: usize = 128;

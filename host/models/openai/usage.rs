@@ -1,7 +1,7 @@
 //! The gas and the cost of a request, which each route adds to its `usage`.
 
 use compute_market::{Money, Order};
-use compute_slices::runner::{CacheSource, RunAnswer, RunProgress};
+use compute_runner::{CacheSource, RunAnswer, RunProgress};
 use serde::Serialize;
 use utoipa::ToSchema;
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use compute_base::storage::{StorageError, entries};
-use compute_slices::queue::TaskId;
+use compute_tasks::queue::TaskId;
 
 use super::files::{TaskDirectory, check_file};
 use super::kind::PartsWork;

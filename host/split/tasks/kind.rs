@@ -24,15 +24,15 @@ use compute_interface::disk::of_storage;
 use compute_interface::negotiate::BYTES;
 use compute_interface::problem::HttpProblem;
 use compute_interface::response::{ContentLocation, ImmutableContent};
+use compute_jobs::job::{LimitsChoice, Slice, Workload};
 use compute_proof::{Blob, SliceProof};
-use compute_slices::batch::{BatchError, Failure};
-use compute_slices::job::{LimitsChoice, Slice, Workload};
-use compute_slices::queue::{
+use compute_runner::batch::{BatchError, Failure};
+use compute_runner::{RecordedResult, TenantEvidence, WorkloadRunner};
+use compute_tasks::queue::{
     ActiveTask, AttemptError, InfoOf, InputLimit, NewTask, Queue, QueueCapacity, QueueError,
     RetryError, TaskId, TaskKind, TaskStoreError,
 };
-use compute_slices::runner::{RecordedResult, TenantEvidence, WorkloadRunner};
-use compute_slices::runs::{ListedEnd, ListedKind, TaskFile};
+use compute_tasks::runs::{ListedEnd, ListedKind, TaskFile};
 
 /// Tasks that run at once: while one is in its last step, the parts of the next keep all cores
 /// busy. Each spare one is for a token that has none running.

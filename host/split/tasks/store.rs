@@ -20,7 +20,7 @@ use compute_base::storage::{
     entries, if_exists, warn,
 };
 use compute_base::tenant::Tenant;
-use compute_slices::queue::{KEPT_INPUT_SHARE, NewTask, TaskId, TaskInfo, WaitingTask};
+use compute_tasks::queue::{KEPT_INPUT_SHARE, NewTask, TaskId, TaskInfo, WaitingTask};
 
 /// Beginning of the name of a directory that is being deleted.
 const REMOVED: &str = "removed-";

@@ -9,10 +9,10 @@ use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, StepKind};
 use crate::files::FileIndex;
 use crate::report::{CheckedPart, PartRole, PartStatus};
 use compute_base::private_file::open_regular;
-use compute_batch::assets::read_asset;
+use compute_files::assets::read_asset;
+use compute_layout::Verdict;
 use compute_proof::SliceProof;
-use compute_slices::routes::slices::handler::{ResponseJob, SavedResponse};
-use compute_slices::verdict::Verdict;
+use compute_tasks::routes::slices::handler::{ResponseJob, SavedResponse};
 
 pub fn is_response(path: &Path) -> bool {
     open_regular(path).is_ok_and(begins_as_response)

@@ -17,8 +17,8 @@ use compute_agents::{
     FileHistory, Journal, OTHER_INPUT, OutsideChangeKind, StateLayer, StepHead, StepLinks,
 };
 use compute_base::digest::Digest;
+use compute_layout::Verdict;
 use compute_proof::Blob;
-use compute_slices::verdict::Verdict;
 
 /// The state of a session after the steps that are read so far.
 #[derive(Default)]

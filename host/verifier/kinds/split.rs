@@ -10,11 +10,10 @@ use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, 
 use crate::files::has_digest;
 use crate::output_check::none_held;
 use crate::report::{CheckedPart, PartRole, PartStatus, fault};
-use compute_batch::inputs::{InputFile, InputFilter, WantedFiles, is_hidden, sources_of};
+use compute_files::inputs::{InputFile, InputFilter, WantedFiles, is_hidden, sources_of};
 use compute_interface::terminal::print_error;
-use compute_layout::ResultLayout;
 use compute_layout::paths::normal_name;
-use compute_slices::verdict::Verdict;
+use compute_layout::{ResultLayout, Verdict};
 use compute_split::{CutInputs, GzipContent, SplitInput, SplitProof, gunzip};
 
 pub fn read(split: &SplitProof, mut held: HeldFiles) -> anyhow::Result<Evidence> {

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
 use crate::report::{CheckedPart, PartRole, PartStatus};
+use compute_layout::Verdict;
 use compute_media::{PlannedStep, VideoProof};
-use compute_slices::verdict::Verdict;
 
 pub fn read(video: &VideoProof, files: HeldFiles) -> anyhow::Result<Evidence> {
     let plan = video.checked_plan();

@@ -13,7 +13,8 @@ use crate::job_parts::JobParts;
 use crate::kinds::{begins_as_response, is_response, proofs_in};
 use compute_base::private_file::{open_regular, read_up_to};
 use compute_base::text;
-use compute_batch::tree::HashWriter;
+use compute_files::tree::HashWriter;
+use compute_jobs::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
 use compute_layout::pack::{
     ArchivedEntry, MANIFEST_BYTES_MAX, OmittedKind, PackManifest, PackReader, bytes_allowed,
     check_total, read_manifest,
@@ -21,7 +22,6 @@ use compute_layout::pack::{
 use compute_layout::paths::normal_name;
 use compute_models::HubName;
 use compute_proof::SliceProof;
-use compute_slices::job::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX};
 
 /// Most bytes of all proofs.
 const PROOFS_BYTES_MAX: u64 = 512 << 20;

@@ -19,12 +19,11 @@ use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
 use compute_agents::known::KnownProgram;
 use compute_agents::python_data;
-use compute_layout::{JobFile, JobFileRole, ResultLayout};
+use compute_jobs::export::{EntrySource, JobFileSupply, OmittedKind, PackBuilder};
+use compute_jobs::job::Asset;
+use compute_layout::{JobFile, JobFileRole, ResultLayout, Verdict};
 use compute_models::HubName;
 use compute_proof::Job;
-use compute_slices::export::{EntrySource, JobFileSupply, OmittedKind, PackBuilder};
-use compute_slices::job::Asset;
-use compute_slices::verdict::Verdict;
 
 #[derive(Clone, Copy)]
 pub struct PackOptions {

@@ -14,8 +14,8 @@ use crate::outputs::is_tree;
 use compute_base::digest::Digest;
 use compute_base::private_file::read_shared;
 use compute_base::text;
+use compute_jobs::export::PACKED_BYTES_MAX;
 use compute_layout::pack::{EmbeddedFile, STATIC_TITLE, read_page};
-use compute_slices::export::PACKED_BYTES_MAX;
 
 /// Longest page, and most bytes of its files after decompression.
 const PAGE_BYTES_MAX: u64 = 2 * PACKED_BYTES_MAX;

@@ -18,7 +18,7 @@ use crate::job_parts::JobParts;
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
 use compute_base::digest::Digest;
-use compute_batch::NewFiles;
+use compute_files::NewFiles;
 use compute_interface::terminal::{ExitStatus, on_interrupt};
 use compute_layout::check_job_names;
 use compute_layout::pack::check_path;

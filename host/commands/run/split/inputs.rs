@@ -10,8 +10,8 @@ use super::SplitArgs;
 use crate::step::JobStep;
 use compute_base::node_files::NodeFiles;
 use compute_base::storage::Reserve;
-use compute_batch::Spool;
-use compute_batch::inputs::InputFile;
+use compute_files::Spool;
+use compute_files::inputs::InputFile;
 use compute_split::{CutInputs, RuleChoice, SplitInput, gunzip};
 
 /// Space that decompressed inputs leave free.

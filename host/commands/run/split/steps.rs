@@ -13,12 +13,11 @@ use crate::run::backtraces::BacktracePrinter;
 use crate::run::reporter::{print_log, print_timeout_log};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_batch::{
-    BatchClient, BatchProgress, EstimatedWork, WorkBar, WorkSample, run_one, run_one_logged,
-};
+use compute_files::{BatchProgress, WorkBar};
+use compute_remote::{BatchClient, EstimatedWork, WorkSample, run_one, run_one_logged};
+use compute_runner::batch::{AssetSource, BatchFile, BatchRequest};
+use compute_runner::{CacheSource, JobBacklog, RunAnswer};
 use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
-use compute_slices::batch::{AssetSource, BatchFile, BatchRequest};
-use compute_slices::runner::{CacheSource, JobBacklog, RunAnswer};
 use compute_split::{CutInputs, LENGTHS_ASSET, PartSteps, SplitInput};
 
 const SHOW_EVERY: Duration = Duration::from_millis(500);

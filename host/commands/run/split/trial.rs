@@ -11,11 +11,11 @@ use super::compare::{are_alike, excerpt};
 use super::steps::{STDOUT_FILE, StepRequests, files_in, part_file, step_file, with_lengths};
 use crate::print_error;
 use compute_base::digest::Digest;
-use compute_batch::{BatchClient, run_one};
 use compute_interface::client::NodeClient;
+use compute_remote::{BatchClient, run_one};
+use compute_runner::batch::{BatchFile, BatchRequest};
+use compute_runner::{CacheSource, RunAnswer};
 use compute_sandbox::{OutputSource, is_file_name};
-use compute_slices::batch::{BatchFile, BatchRequest};
-use compute_slices::runner::{CacheSource, RunAnswer};
 use compute_split::{CutInputs, GuestFailure, SplitInput, is_text};
 
 /// The files of a tree that are compared. Other formats have random ids, or unrounded numbers.

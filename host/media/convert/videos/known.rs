@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use compute_base::digest::{Digest, Hasher};
 use compute_base::private_file;
-use compute_batch::Session;
-use compute_slices::job::BUILT_IN;
+use compute_jobs::job::BUILT_IN;
+use compute_remote::Session;
 
 /// Length of a line: two digests in hexadecimal digits, a space, and the line's end.
 const LINE_BYTES: usize = 130;

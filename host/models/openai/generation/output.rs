@@ -6,7 +6,7 @@ use utoipa::ToSchema;
 
 use super::messages::{ChatToolCall, FunctionCall, ToolKind};
 use crate::openai::usage::RunUsage;
-use compute_slices::job::SliceId;
+use compute_jobs::job::SliceId;
 
 /// Digits of the slice id that are in the id of a completion or a tool call.
 const ID_DIGITS: usize = 24;

@@ -13,7 +13,7 @@ use super::super::usage::RunUsage;
 use super::tools::ResponseTools;
 use crate::streamed_text::TurnText;
 use compute_interface::problem::HttpProblem;
-use compute_slices::job::SliceId;
+use compute_jobs::job::SliceId;
 
 /// Starts of the ids of a response and of its items. The slice id follows.
 pub const RESPONSE_ID: &str = "resp_";

@@ -14,9 +14,9 @@ use super::tools::qualified;
 use compute_base::digest::Digest;
 use compute_base::text::explained;
 use compute_interface::problem::HttpProblem;
+use compute_jobs::job::{SliceId, Tenant};
 use compute_proof::SliceProof;
-use compute_slices::job::{SliceId, Tenant};
-use compute_slices::runner::WorkloadRunner;
+use compute_runner::WorkloadRunner;
 
 const PARAM: &str = "input";
 

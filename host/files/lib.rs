@@ -1,0 +1,35 @@
+//! The files of commands such as `run`, `compare` and `convert`.
+//!
+//! `inputs` and `lists` find the inputs, `job_inputs` has the other files of a job, and `new_files`
+//! writes the results. The modules are in reading order, and each uses only those above it.
+
+/// Files that commands have written.
+mod made_files;
+/// Notes about files in a directory that a command skips.
+pub mod left_out;
+pub mod privacy;
+pub mod output_directory;
+pub mod assets;
+pub mod inputs;
+pub mod earlier_results;
+pub mod result_names;
+/// `--files-from` and `--files0-from`.
+mod lists;
+/// Copies of inputs from pipes.
+mod spool;
+/// Directories as archives.
+pub mod tree;
+/// Options of a job.
+pub mod job_inputs;
+/// Files that a command creates.
+mod used_files;
+mod new_files;
+mod progress;
+mod summary;
+
+pub use self::lists::FileLists;
+pub use self::made_files::MadeFiles;
+pub use self::new_files::{ExistingFile, NewContent, NewFiles};
+pub use self::progress::{BatchProgress, WorkBar};
+pub use self::spool::Spool;
+pub use self::summary::{FileEnd, FilesSummary};

@@ -1,0 +1,340 @@
+//! Trees of files on disk: packed for a program, and unpacked from its output.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use compute_base::digest::{Digest, Hasher};
+use compute_base::node_files::{self, ArchivedData, NodeFiles};
+use compute_base::node_files::{read_input, read_up_to};
+use compute_interface::exclude::is_system_file;
+use compute_jobs::gzip::GzipReader;
+use compute_jobs::job::COPIED_BYTES_MAX;
+use compute_layout::paths::is_of_system;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
+    ArchiveContent, ArchiveEntry, ArchiveWriter, NotAModule, TarTree, format_of, is_file_name,
+    read_archive,
+};
+
+use super::left_out::LeftOut;
+
+/// First bytes of data that gzip has compressed.
+const GZIP: &[u8] = b"\x1f\x8b";
+
+/// The entries that earlier releases have skipped: all of [`is_system_file`] but an empty
+/// `lost+found`, and at first none.
+const FORMER_SKIPS: [fn(&Path) -> bool; 2] =
+    [|path| path.file_name().is_some_and(is_of_system), |_| false];
+
+/// The tree of a program, as a plain archive.
+pub enum PackedTree {
+    /// The bytes of the named file.
+    AsFound(Vec<u8>),
+    Made(Vec<u8>),
+}
+
+impl PackedTree {
+    pub fn into_bytes(self) -> Vec<u8> {
+        let (Self::AsFound(bytes) | Self::Made(bytes)) = self;
+        bytes
+    }
+}
+
+/// Reads the tree of a program: a directory, which is packed, or an archive. `named` is the digest
+/// that a proof has for it: an archive with this digest is the one that the program had.
+pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
+    let context = || format!("cannot read the tree `{}`", path.display());
+    let mut left_out = LeftOut::default();
+    let tree = if path.is_dir() {
+        let packed = pack(path, is_system_file, &mut left_out).map_err(with_remedy);
+        let is_other = |packed: &Vec<u8>| named.is_some_and(|named| named != Digest::of(packed));
+        match packed {
+            Ok(packed) if is_other(&packed) => {
+                let former = |skips| pack(path, skips, &mut LeftOut::default()).ok();
+                let mut former = FORMER_SKIPS.into_iter().filter_map(former);
+                Ok(former.find(|former| !is_other(former)).unwrap_or(packed))
+            }
+            packed => packed,
+        }
+        .map(PackedTree::Made)
+    } else {
+        let bytes = read_up_to(path, COPIED_BYTES_MAX).with_context(context)?;
+        if named == Some(Digest::of(&bytes)) {
+            return Ok(PackedTree::AsFound(bytes));
+        }
+        plain(bytes, &mut left_out)
+    };
+    left_out.print(&format!("`{}`", path.display()));
+    tree.with_context(context)
+}
+
+/// Adds the remedy for an unreadable entry. The option `--exclude` of commands selects only inputs.
+fn with_remedy(error: anyhow::Error) -> anyhow::Error {
+    match error.downcast_ref().map(io::Error::kind) {
+        Some(io::ErrorKind::PermissionDenied) => anyhow::anyhow!(
+            "{error:#}; make it readable, or name an archive without it, from `tar --exclude`"
+        ),
+        _ => error,
+    }
+}
+
+/// Returns the plain archive with the files that tar programs extract from `bytes`.
+fn plain(bytes: Vec<u8>, left_out: &mut LeftOut) -> anyhow::Result<PackedTree> {
+    let is_compressed = bytes.starts_with(GZIP);
+    let archive = if is_compressed { decompress(&bytes)? } else { bytes };
+    let mut tree = match (TarTree::read(&archive), format_of(&archive)) {
+        (Ok(tree), _) => tree,
+        (Err(_), Err(NotAModule::Known { what, .. })) if !what.contains("tar") => bail!(
+            "it looks like {what}; a directory or a tar archive is expected, plain or compressed \
+            with gzip"
+        ),
+        // The world of the program refuses the archive, and says why.
+        (Err(_), _) if is_compressed => return Ok(PackedTree::Made(archive)),
+        (Err(_), _) => return Ok(PackedTree::AsFound(archive)),
+    };
+    left_out.special.extend(tree.special().iter().cloned());
+    let data = ArchivedData::among(tree.files());
+    left_out.data.extend(tree.remove(|path| data.has(path)));
+    if !tree.is_plain() {
+        let packed = tree.pack(COPIED_BYTES_MAX).map_err(|error| match error.kind() {
+            io::ErrorKind::FileTooLarge => anyhow::anyhow!(
+                "its files have more than the {COPIED_BYTES_MAX} bytes that a tree may have; \
+                leave some out"
+            ),
+            _ => error.into(),
+        });
+        return packed.map(PackedTree::Made);
+    }
+    Ok(if is_compressed { PackedTree::Made(archive) } else { PackedTree::AsFound(archive) })
+}
+
+fn decompress(compressed: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    GzipReader::new(compressed)
+        .take(COPIED_BYTES_MAX + 1)
+        .read_to_end(&mut bytes)
+        .context("it is compressed with gzip, and damaged; make or download it again")?;
+    if bytes.len() as u64 > COPIED_BYTES_MAX {
+        bail!(
+            "it is compressed with gzip, and has more than the {COPIED_BYTES_MAX} bytes that a \
+            tree may have; leave some files out"
+        );
+    }
+    Ok(bytes)
+}
+
+/// Packs a directory without the entries that `skips` names. The archive depends only on names,
+/// links and contents.
+fn pack(top: &Path, skips: fn(&Path) -> bool, left_out: &mut LeftOut) -> anyhow::Result<Vec<u8>> {
+    let nodes = NodeFiles::default();
+    nodes.check_path(top)?;
+    // The time is unknown, so that another copy of the directory gives the same archive.
+    let mut archive = ArchiveWriter::new(Vec::new(), 0);
+    // Directories to list, below `top`; the next one is the last.
+    let mut waiting = vec![PathBuf::new()];
+    while let Some(directory) = waiting.pop() {
+        let context = |path: &Path| format!("`{}`", top.join(path).display());
+        let entries = fs::read_dir(top.join(&directory)).and_then(Iterator::collect);
+        let mut entries: Vec<fs::DirEntry> = entries.with_context(|| context(&directory))?;
+        entries.retain(|entry| !skips(&entry.path()));
+        entries.sort_by_key(fs::DirEntry::file_name);
+        for entry in entries {
+            let path = directory.join(entry.file_name());
+            let kind = entry.file_type().with_context(|| context(&path))?;
+            let name = path.as_os_str().as_bytes();
+            let added = if kind.is_dir() && nodes.is_data(&entry.path()) {
+                left_out.data.push(path.display().to_string());
+                Ok(())
+            } else if kind.is_dir() {
+                waiting.push(path.clone());
+                archive.directory(name)
+            } else if kind.is_symlink() {
+                let target = fs::read_link(entry.path());
+                target.and_then(|target| archive.link(name, target.as_os_str().as_bytes()))
+            } else if kind.is_file() {
+                let left = COPIED_BYTES_MAX.saturating_sub(archive.destination().len() as u64);
+                let bytes = read_input(&entry.path(), left, &nodes);
+                bytes.and_then(|bytes| archive.file(name, &bytes))
+            } else {
+                left_out.special.push(path.display().to_string());
+                Ok(())
+            };
+            match added {
+                Err(error) if node_files::is_refused(&error) => {
+                    left_out.data.push(path.display().to_string());
+                }
+                added => added.with_context(|| context(&path))?,
+            }
+        }
+    }
+    archive.end()?;
+    Ok(std::mem::take(archive.destination()))
+}
+
+/// Time of the entries in an output, in seconds since 1970, unless `--time` sets another.
+pub const UNSET_S: u64 = 946_684_800;
+
+/// Returns the digest of the output that has these files and directories: each with its path there,
+/// and the one here. The sandbox packs an output in the order of the names.
+pub fn digest_of_output(
+    mut files: Vec<(Vec<u8>, PathBuf)>,
+    time_s: u64,
+    skips: fn(&Path) -> bool,
+) -> io::Result<Digest> {
+    let mut archive = ArchiveWriter::new(HashWriter::default(), time_s);
+    let mut left = Limits::MEMORY_BYTES_MAX;
+    // The next one is the last.
+    files.sort_by(|one, other| other.0.cmp(&one.0));
+    while let Some((name, path)) = files.pop() {
+        let metadata = fs::symlink_metadata(&path)?;
+        if metadata.is_dir() {
+            let mut above = name;
+            if !above.is_empty() {
+                archive.directory(&above)?;
+                above.push(b'/');
+            }
+            let mut entries = fs::read_dir(&path)?.collect::<io::Result<Vec<_>>>()?;
+            entries.retain(|entry| !skips(&entry.path()));
+            let named = |entry: &fs::DirEntry| {
+                ([above.as_slice(), entry.file_name().as_bytes()].concat(), entry.path())
+            };
+            let mut entries: Vec<(Vec<u8>, PathBuf)> = entries.iter().map(named).collect();
+            entries.sort_by(|one, other| other.0.cmp(&one.0));
+            files.extend(entries);
+        } else if metadata.is_file() && metadata.len() <= left {
+            left -= metadata.len();
+            archive.file(&name, &fs::read(&path)?)?;
+        } else {
+            return Err(io::Error::other(format!("`{}` is in no output", path.display())));
+        }
+    }
+    archive.end()?;
+    Ok(archive.destination().0.finish())
+}
+
+#[derive(Default)]
+pub struct HashWriter(pub Hasher);
+
+impl io::Write for HashWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.update(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Replaces the directory `to` by the tree in `archive`, which may be hostile. Nothing outside of
+/// `to` is written: it is new, and gets no links.
+pub fn unpack(archive: &[u8], to: &Path) -> anyhow::Result<()> {
+    let (new, tree) = unpack_beside(archive, to)?;
+    match fs::rename(to, new.path().join("old")) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
+        _ => Ok(fs::rename(tree, to)?),
+    }
+}
+
+/// Unpacks like [`unpack`], but fails if `to` has any content.
+pub fn unpack_new(archive: &[u8], to: &Path) -> anyhow::Result<()> {
+    let (_new, tree) = unpack_beside(archive, to)?;
+    Ok(fs::rename(tree, to)?)
+}
+
+/// Returns a temporary directory beside `to`, and the unpacked tree in it.
+fn unpack_beside(archive: &[u8], to: &Path) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
+    let above = to.parent().filter(|above| !above.as_os_str().is_empty());
+    let new =
+        tempfile::Builder::new().prefix(".node-").tempdir_in(above.unwrap_or(Path::new(".")))?;
+    let tree = new.path().join("new");
+    fs::create_dir(&tree)?;
+    read_archive(archive, |entry| create(archive, entry, &tree))?;
+    Ok((new, tree))
+}
+
+fn create(archive: &[u8], entry: ArchiveEntry, tree: &Path) -> anyhow::Result<()> {
+    let name = String::from_utf8_lossy(&entry.path).into_owned();
+    let parts: Vec<&str> = name.split('/').filter(|part| !part.is_empty()).collect();
+    if name.starts_with('/') || parts.is_empty() || !parts.iter().all(|part| is_file_name(part)) {
+        bail!("the output has the path `{name}`, which is not below its directory");
+    }
+    let path = tree.join(parts.iter().collect::<PathBuf>());
+    let created = match entry.content {
+        ArchiveContent::Directory => fs::create_dir_all(&path),
+        ArchiveContent::File(part) => OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .open(&path)
+            .and_then(|mut file| file.write_all(&archive[part])),
+        ArchiveContent::Link(_) | ArchiveContent::SameFile(_) => {
+            bail!("the output has the link `{name}`; only files and directories are unpacked")
+        }
+    };
+    created.with_context(|| format!("cannot create `{name}` of the output"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns an archive with one entry, whose path is written as it is.
+    fn archive_of(path: &str, kind: u8) -> Vec<u8> {
+        let mut writer = ArchiveWriter::new(Vec::new(), 0);
+        writer.file(b"x", b"content").unwrap();
+        writer.end().unwrap();
+        let mut bytes = std::mem::take(writer.destination());
+        bytes[..path.len()].copy_from_slice(path.as_bytes());
+        bytes[156] = kind;
+        bytes[148..156].fill(b' ');
+        let sum: u32 = bytes[..512].iter().map(|byte| u32::from(*byte)).sum();
+        bytes[148..156].copy_from_slice(format!("{sum:06o}\0 ").as_bytes());
+        bytes
+    }
+
+    #[test]
+    fn a_hostile_archive_writes_nothing_outside() {
+        let directory = tempfile::tempdir().unwrap();
+        let to = directory.path().join("a.output");
+        unpack(&archive_of("x", b'0'), &to).unwrap();
+        assert_eq!(fs::read(to.join("x")).unwrap(), b"content");
+        for (path, kind) in [
+            ("../x", b'0'),
+            ("/tmp/x", b'0'),
+            ("a/../../x", b'0'),
+            ("..", b'5'),
+            ("x", b'2'),
+            ("x", b'1'),
+        ] {
+            assert!(unpack(&archive_of(path, kind), &to).is_err(), "{path}");
+            assert_eq!(fs::read(to.join("x")).unwrap(), b"content", "{path} replaced the tree");
+            let left = fs::read_dir(directory.path()).unwrap().count();
+            assert_eq!(left, 1, "{path} left something");
+        }
+    }
+
+    #[test]
+    fn a_directory_gives_the_same_archive_on_each_disk() {
+        let directory = tempfile::tempdir().unwrap();
+        let trees = ["one", "other"].map(|name| directory.path().join(name));
+        for (tree, files) in trees.iter().zip([["b", "a"], ["a", "b"]]) {
+            fs::create_dir_all(tree.join("c")).unwrap();
+            for file in files {
+                fs::write(tree.join("c").join(file), file).unwrap();
+            }
+            std::os::unix::fs::symlink("c/a", tree.join("link")).unwrap();
+        }
+        let packed = trees.each_ref().map(|tree| read(tree, None).unwrap().into_bytes());
+        assert_eq!(packed[0], packed[1]);
+        let mut paths = Vec::new();
+        read_archive(&packed[0], |entry| {
+            paths.push(String::from_utf8(entry.path).unwrap());
+            anyhow::Ok(())
+        })
+        .unwrap();
+        assert_eq!(paths, ["c/", "link", "c/a", "c/b"]);
+    }
+}

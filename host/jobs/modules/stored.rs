@@ -1,0 +1,452 @@
+//! Stored modules as files: `DIGEST.wasm`, its record `DIGEST.json`, and `names/NAME` with the
+//! digest and the owner of the name.
+//!
+//! A module exists when its record exists. The record is written last and removed first. So a crash
+//! in between leaves a file that nothing refers to, and the next scan removes it.
+//!
+//! Each adder of a module uses its own share of the store for it, and each name has one owner. So
+//! no token can take over the name or the module of another, and one token cannot fill the store.
+
+mod record;
+mod error;
+mod files;
+mod earlier;
+mod index;
+mod scan;
+mod list;
+mod view;
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use compute_base::digest::Digest;
+use compute_base::file_lock;
+use compute_base::storage::Reserve;
+use parking_lot::{Mutex, MutexGuard};
+
+use self::earlier::EarlierWorkloads;
+pub use self::error::StoredError;
+use self::files::{delete, read_up_to, sync, write_whole};
+use self::index::ModuleIndex;
+pub use self::list::{Listed, Page};
+use self::record::{ADDERS_MAX, NameRecord, RECORD_BYTES_MAX};
+pub use self::record::{ModuleRecord, tenant_of};
+pub use self::view::ModuleView;
+use super::names::{ModuleKey, ModuleName};
+use crate::job::{BuiltInModule, Tenant, built_in, built_in_named};
+
+/// Limits of the store. A module of several adders counts once for each adder.
+#[derive(Clone, Copy, Debug)]
+pub struct Quota {
+    pub modules_max: u64,
+    pub bytes_max: u64,
+}
+
+/// Result of an addition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AddedModule {
+    New,
+    /// The same bytes were stored already.
+    Already,
+}
+
+/// Changes that an addition made.
+#[derive(Clone, Copy, Debug)]
+pub struct AddedParts {
+    pub added: AddedModule,
+    /// The module to which the name referred before.
+    pub renamed: Option<Digest>,
+}
+
+/// A name for a module that is being added.
+#[derive(Clone, Copy, Debug)]
+pub struct NameClaim<'a> {
+    pub name: &'a ModuleName,
+    /// True if the adder may take over a name that has another owner.
+    pub takes_over: bool,
+}
+
+pub struct StoredModules {
+    directory: PathBuf,
+    quota: Quota,
+    reserve: Option<Reserve>,
+    earlier: Option<EarlierWorkloads>,
+    /// The file that each change locks, if other processes change the modules too.
+    lock_file: Option<PathBuf>,
+    /// `None` until first use, and after a failed write. Locked by each caller that changes the
+    /// files.
+    index: Mutex<Option<ModuleIndex>>,
+}
+
+/// Amount of stored modules.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StoredTotals {
+    pub modules: u64,
+    pub bytes: u64,
+}
+
+impl StoredModules {
+    /// Creates a handle for the modules in `directory`, which is created on first use. No other
+    /// process may change it.
+    pub const fn new(directory: PathBuf, quota: Quota) -> Self {
+        Self {
+            directory,
+            quota,
+            reserve: None,
+            earlier: None,
+            lock_file: None,
+            index: Mutex::new(None),
+        }
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Sets the disk reserve that added modules must leave free.
+    pub fn with_reserve(self, reserve: Reserve) -> Self {
+        Self { reserve: Some(reserve), ..self }
+    }
+
+    /// Lets several processes change the directory. Each change then reads the index again.
+    #[doc(hidden)]
+    pub fn shared(self) -> Self {
+        Self { lock_file: Some(self.directory.with_extension("lock")), ..self }
+    }
+
+    /// Stores `wasm` durably, without a name.
+    pub fn add(
+        &self,
+        digest: &Digest,
+        wasm: &[u8],
+        record: &ModuleRecord,
+    ) -> Result<AddedModule, StoredError> {
+        Ok(self.add_named(digest, wasm, record, None)?.added)
+    }
+
+    /// Stores `wasm` durably for the record's adder, and gives it a name in the same step. If the
+    /// name has another owner, nothing is stored. An existing module is verified, and repaired if
+    /// it was damaged.
+    pub fn add_named(
+        &self,
+        digest: &Digest,
+        wasm: &[u8],
+        record: &ModuleRecord,
+        claim: Option<NameClaim<'_>>,
+    ) -> Result<AddedParts, StoredError> {
+        self.change(|index| {
+            let (by, bytes) = (tenant_of(&record.added_by), wasm.len() as u64);
+            claim.map_or(Ok(()), |claim| check_name(index, claim, &by))?;
+            let is_whole = match self.read_stored(digest) {
+                Ok(_) => true,
+                Err(StoredError::NotFound(_) | StoredError::Damaged { .. }) => false,
+                Err(error) => return Err(error),
+            };
+            let former = index.module(digest).and_then(|module| module.record.clone());
+            let mut merged = former.clone().unwrap_or_else(|| record.clone());
+            merged.add(&record.added_by);
+            if merged.adders().count() > ADDERS_MAX {
+                return Err(StoredError::TooManyAdders { digest: *digest });
+            }
+            let has_share =
+                index.module(digest).is_some_and(|module| module.adders().contains(&by));
+            if !is_whole {
+                self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check(bytes))?;
+            }
+            if !has_share {
+                index.reserve(&by, bytes)?;
+            }
+            if !is_whole {
+                write_whole(&self.wasm_path(digest), wasm)?;
+            }
+            if !is_whole || former.as_ref() != Some(&merged) {
+                self.write_record(digest, &merged)?;
+            }
+            index.insert(*digest, bytes, Some(merged), (!has_share).then_some(&by));
+            let renamed = match claim {
+                Some(NameClaim { name, .. }) => {
+                    self.assign_name(index, name, digest, &record.added_by)?
+                }
+                None => None,
+            };
+            Ok(AddedParts {
+                added: if is_whole { AddedModule::Already } else { AddedModule::New },
+                renamed,
+            })
+        })
+    }
+
+    /// Checks whether `by` may currently give this name to a module.
+    pub fn check_name(&self, claim: NameClaim<'_>, by: &str) -> Result<(), StoredError> {
+        self.change(|index| check_name(index, claim, &tenant_of(by)))
+    }
+
+    /// Returns the module to which the name referred before, if that was another one.
+    fn assign_name(
+        &self,
+        index: &mut ModuleIndex,
+        name: &ModuleName,
+        digest: &Digest,
+        by: &str,
+    ) -> Result<Option<Digest>, StoredError> {
+        let former = index.named(name).cloned();
+        if former
+            .as_ref()
+            .is_none_or(|former| former.digest != *digest || former.by != tenant_of(by))
+        {
+            write_whole(&self.name_path(name), NameRecord::text(digest, by).as_bytes())?;
+            sync(&self.directory.join("names"))?;
+            index
+                .insert_name(name.clone(), NameRecord { digest: *digest, by: Some(by.to_owned()) });
+        }
+        Ok(former.map(|former| former.digest).filter(|former| former != digest))
+    }
+
+    fn write_record(&self, digest: &Digest, record: &ModuleRecord) -> Result<(), StoredError> {
+        let path = self.record_path(digest);
+        let record =
+            serde_json::to_vec(record).map_err(|error| StoredError::at(&path)(error.into()))?;
+        write_whole(&path, &record)?;
+        sync(&self.directory)
+    }
+
+    /// Returns the bytes of a module that is stored, or that comes with the program.
+    pub fn read(&self, digest: &Digest) -> Result<Vec<u8>, StoredError> {
+        match built_in(digest) {
+            Some(module) => Ok(module.wasm()),
+            None => self.read_earlier(digest).map_or_else(|| self.read_stored(digest), Ok),
+        }
+    }
+
+    /// Returns the module's bytes, verified against `digest`.
+    fn read_stored(&self, digest: &Digest) -> Result<Vec<u8>, StoredError> {
+        let (record, path) = (self.record(digest)?, self.wasm_path(digest));
+        let wasm = read_up_to(&path, record.bytes)?;
+        let wasm = wasm.filter(|wasm| Digest::of(wasm) == *digest);
+        wasm.ok_or(StoredError::Damaged { path, digest: *digest })
+    }
+
+    /// Returns the length of a module that is stored, or that comes with the program.
+    pub fn bytes_of(&self, digest: &Digest) -> Result<u64, StoredError> {
+        match built_in(digest) {
+            Some(module) => Ok(module.bytes()),
+            None if self.workload_of(digest).is_some() => Ok(self.read(digest)?.len() as u64),
+            None => Ok(self.record(digest)?.bytes),
+        }
+    }
+
+    pub fn record(&self, digest: &Digest) -> Result<ModuleRecord, StoredError> {
+        let path = self.record_path(digest);
+        let text = read_up_to(&path, RECORD_BYTES_MAX)?
+            .ok_or(StoredError::NotFound(ModuleKey::Digest(*digest)))?;
+        ModuleRecord::parse(&text).ok_or(StoredError::Damaged { path, digest: *digest })
+    }
+
+    pub fn contains(&self, digest: &Digest) -> bool {
+        self.record_path(digest).exists()
+    }
+
+    /// Returns the digest of the module, if it is stored, or if it comes with the program. A stored
+    /// module takes precedence over a built-in one of its name.
+    pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
+        let digest = match key {
+            ModuleKey::Digest(digest) => Some(*digest),
+            ModuleKey::Name(name) => {
+                let built_in = || built_in_named(name.as_str()).map(BuiltInModule::digest);
+                self.named(name)?.map(|named| named.digest).or_else(built_in)
+            }
+        };
+        digest
+            .filter(|digest| self.workload_of(digest).is_some() || self.contains(digest))
+            .ok_or_else(|| StoredError::NotFound(key.clone()))
+    }
+
+    /// Returns whether the node's owner, and no token, has given this name to this module.
+    pub fn is_named_by_owner(
+        &self,
+        name: &ModuleName,
+        digest: &Digest,
+    ) -> Result<bool, StoredError> {
+        let named = self.named(name)?.filter(|named| named.digest == *digest);
+        let Some(NameRecord { by, .. }) = named else { return Ok(false) };
+        let by = by.map_or_else(|| self.record(digest).map(|record| record.added_by), Ok)?;
+        Ok(tenant_of(&by) == Tenant::OWNER)
+    }
+
+    fn named(&self, name: &ModuleName) -> Result<Option<NameRecord>, StoredError> {
+        Ok(read_up_to(&self.name_path(name), RECORD_BYTES_MAX)?.and_then(NameRecord::parse))
+    }
+
+    /// Removes a name, or with a digest a module and all its names, of any adder. An adder is
+    /// removed with its last name, and a module with its last adder. Returns whether it removed
+    /// the module. A running guest is not affected.
+    pub fn remove(&self, key: &ModuleKey) -> Result<bool, StoredError> {
+        self.remove_of(key, None)
+    }
+
+    /// Removes what `by` added, as [`StoredModules::remove`] does. With a digest, removes only its
+    /// own names.
+    pub fn remove_for(&self, key: &ModuleKey, by: &str) -> Result<bool, StoredError> {
+        self.remove_of(key, Some(&tenant_of(by)))
+    }
+
+    #[doc(hidden)]
+    pub fn remove_of(&self, key: &ModuleKey, by: Option<&Tenant>) -> Result<bool, StoredError> {
+        self.change(|index| {
+            let digest = self.find(key)?;
+            let not_found = || StoredError::NotFound(key.clone());
+            let module = index.module(&digest).ok_or_else(not_found)?;
+            let owner_of = |name: &ModuleName| index.named(name).map(|owned| &owned.by);
+            let (names, leaver): (Vec<ModuleName>, Option<Tenant>) = match key {
+                ModuleKey::Name(name) => {
+                    let owner = owner_of(name).ok_or_else(not_found)?;
+                    if by.is_some_and(|by| by != owner) {
+                        return Err(StoredError::NotOwner(key.clone()));
+                    }
+                    (vec![name.clone()], Some(owner.clone()))
+                }
+                ModuleKey::Digest(_) => {
+                    let is_own = |name: &&ModuleName| by.is_none() || owner_of(name) == by;
+                    (module.names.iter().filter(is_own).cloned().collect(), by.cloned())
+                }
+            };
+            if by.is_some_and(|by| names.is_empty() && !module.adders().contains(by)) {
+                return Err(StoredError::NotOwner(key.clone()));
+            }
+            let left: Vec<&ModuleName> =
+                module.names.iter().filter(|name| !names.contains(name)).collect();
+            let record = match &leaver {
+                Some(leaver) if left.iter().any(|name| owner_of(name) == Some(leaver)) => {
+                    module.record.clone()
+                }
+                Some(leaver) => module.record.clone().and_then(|record| record.without(leaver)),
+                None => None,
+            };
+            let (is_removed, bytes) = (record.is_none() && left.is_empty(), module.bytes);
+            for name in &names {
+                delete(&self.name_path(name))?;
+                index.remove_name(name);
+            }
+            sync(&self.directory.join("names"))?;
+            if is_removed {
+                delete(&self.record_path(&digest))?;
+                delete(&self.wasm_path(&digest))?;
+                sync(&self.directory)?;
+                index.remove_module(&digest);
+            } else if let Some(record) = record {
+                self.write_record(&digest, &record)?;
+                index.insert(digest, bytes, Some(record), None);
+            }
+            Ok(is_removed)
+        })
+    }
+
+    /// Returns the modules that a tenant has added.
+    #[doc(hidden)]
+    pub fn added_by(&self, tenant: &Tenant) -> Result<Vec<Digest>, StoredError> {
+        self.read_index(|index| {
+            let own = index.modules().filter(|(_, module)| module.adders().contains(tenant));
+            own.map(|(digest, _)| *digest).collect()
+        })
+    }
+
+    /// Returns the stored amount. Waits for a change in progress. Counts the files if they have not
+    /// been counted yet.
+    pub fn totals(&self) -> Result<StoredTotals, StoredError> {
+        self.change(|index| Ok(index.totals()))
+    }
+
+    /// Returns the names of a module, in order.
+    pub fn names_of(&self, digest: &Digest) -> Result<Vec<ModuleName>, StoredError> {
+        self.read_index(|index| {
+            index
+                .module(digest)
+                .into_iter()
+                .flat_map(|module| module.names.iter().cloned())
+                .collect()
+        })
+    }
+
+    /// Returns the first name of a stored module, or the released name of a built-in one: programs
+    /// read it in lists of runs, in metrics and in the log.
+    pub fn name_of(&self, digest: &Digest) -> Result<Option<String>, StoredError> {
+        if let Some(module) = self.workload_of(digest) {
+            return Ok(Some(module.released_name.to_owned()));
+        }
+        self.read_index(|index| {
+            let module = index.module(digest)?;
+            // A private name must not reach another adder of the same bytes.
+            let is_shown =
+                |name: &&ModuleName| name.token().is_none() || module.adders().len() == 1;
+            module.names.iter().find(is_shown).map(|name| name.bare().to_owned())
+        })
+    }
+
+    /// Reads the index. If there is none yet, builds a temporary one and changes no files, because
+    /// another process may be using them.
+    fn read_index<T>(&self, read: impl FnOnce(&ModuleIndex) -> T) -> Result<T, StoredError> {
+        match &*self.lock() {
+            Some(index) => Ok(read(index)),
+            None => Ok(read(&self.scan()?)),
+        }
+    }
+
+    /// Makes a change. Before the first change, creates the directories and removes leftovers of a
+    /// crash.
+    fn change<T>(
+        &self,
+        change: impl FnOnce(&mut ModuleIndex) -> Result<T, StoredError>,
+    ) -> Result<T, StoredError> {
+        let mut index = self.lock();
+        let lock = self.lock_file.as_deref().map(file_lock::hold).transpose();
+        let lock = lock.map_err(StoredError::at(&self.directory))?;
+        let result = match &mut *index {
+            Some(index) => change(index),
+            none => {
+                let names = self.directory.join("names");
+                DirBuilder::new()
+                    .recursive(true)
+                    .mode(0o700)
+                    .create(&names)
+                    .map_err(StoredError::at(&names))?;
+                self.remove_leftovers()?;
+                change(none.insert(self.scan()?))
+            }
+        };
+        if lock.is_some() || matches!(result, Err(StoredError::Io { .. })) {
+            // The index must be read from the files again.
+            *index = None;
+        }
+        result
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Option<ModuleIndex>> {
+        self.index.lock()
+    }
+
+    fn wasm_path(&self, digest: &Digest) -> PathBuf {
+        self.directory.join(format!("{digest}.wasm"))
+    }
+
+    fn record_path(&self, digest: &Digest) -> PathBuf {
+        self.directory.join(format!("{digest}.json"))
+    }
+
+    fn name_path(&self, name: &ModuleName) -> PathBuf {
+        self.directory.join("names").join(name.as_str())
+    }
+}
+
+/// Checks that a name is free, belongs to `by`, or may be taken over.
+fn check_name(
+    index: &ModuleIndex,
+    NameClaim { name, takes_over }: NameClaim<'_>,
+    by: &Tenant,
+) -> Result<(), StoredError> {
+    let is_free = takes_over || index.named(name).is_none_or(|owned| owned.by == *by);
+    if is_free { Ok(()) } else { Err(StoredError::NameTaken { name: name.clone() }) }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,412 @@
+//! Batches of slices for the command line. The running node executes a batch, or the command itself
+//! does. A batch is one command, and its results come in the order of the files.
+
+mod ready;
+mod in_order;
+mod events;
+
+use std::io;
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use compute_base::binary::Binary;
+use compute_base::digest::Digest;
+pub use compute_interface::event_stream::Failure;
+use compute_interface::event_stream::{LongOperation, RawBytes};
+use compute_jobs::job::{
+    Asset, LimitsChoice, NotASliceId, PolicyChoice, RunOptions, RunRequest, SlicePart, Tenant,
+    Workload,
+};
+use compute_jobs::modules::ModulesError;
+use compute_proof::Blob;
+use compute_sandbox::{Priority, WorldSettings};
+use futures_util::future::Either;
+use futures_util::{Stream, stream};
+use serde::{Deserialize, Serialize};
+
+pub use self::events::{EventReader, send_answer};
+use self::in_order::in_order;
+pub use self::ready::ReadySlice;
+use self::ready::slice_failure;
+use crate::defaults::{PolicyRefusal, RunDefaults};
+use crate::policy_warning::PolicyWarning;
+use crate::{CacheSource, RunAnswer, RunError, RunPart, RunProgress, StreamingRun, WorkloadRunner};
+
+/// The files to run, and the parameters that they share. Paths must be absolute if another process
+/// reads them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchRequest {
+    pub files: Vec<BatchFile>,
+    pub guest: GuestSource,
+    pub guest_name: String,
+    pub args: Binary,
+    /// Name in messages and source of each asset.
+    pub assets: Vec<(String, AssetSource)>,
+    #[serde(flatten)]
+    pub limits: LimitsChoice,
+    /// Replaces the output limit of the config.
+    #[serde(default)]
+    pub output_bytes: Option<u64>,
+    /// Settings of a WASI program; the names of the assets are above.
+    pub world: WorldSettings,
+    pub id: Option<String>,
+    pub no_cache: bool,
+    pub policy: PolicyChoice,
+    pub with_output: bool,
+    /// Without `with_output`, the command still needs an output of at most this length.
+    #[serde(default)]
+    pub preview_bytes: u64,
+    /// Whether the command understands [`BatchEvent::Compiling`].
+    #[serde(default)]
+    pub with_compiling: bool,
+    /// Whether the command wants [`BatchEvent::Warning`].
+    #[serde(default)]
+    pub with_warning: bool,
+    /// Whether the command understands [`BatchEvent::RawOutput`].
+    #[serde(default)]
+    pub with_raw_output: bool,
+    /// Whether the output of a single slice is streamed while its guest writes it. The field keeps
+    /// its released name, because the running node may be of another release.
+    #[serde(default, rename = "is_heard")]
+    pub is_streamed: bool,
+}
+
+impl LongOperation for BatchRequest {
+    type Event = BatchEvent;
+    const PATH: &str = "/v1/local/run";
+    const EVENTS_MAX: usize = 16;
+
+    fn raw_bytes(event: &mut BatchEvent) -> Option<&mut RawBytes> {
+        if let BatchEvent::RawOutput(piece) = event { Some(piece) } else { None }
+    }
+}
+
+/// One event of a batch.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum BatchEvent {
+    /// A piece of the output of the slice that the next `Ran` reports.
+    Output { piece: Binary },
+    /// The same without base64.
+    RawOutput(RawBytes),
+    /// Result of the next slice, in the order of the files.
+    Ran {
+        proof: Binary,
+        source: CacheSource,
+        log: Binary,
+        has_output: bool,
+        certificate: Option<Binary>,
+    },
+    /// The node has begun to compile the module of the slices, which takes some time.
+    Compiling,
+    /// The slices run without a part of their policy.
+    Warning(PolicyWarning),
+    /// Output of the only slice, whose guest still runs. Its `Ran` repeats it.
+    Written { piece: Binary },
+    /// The next slice has no result.
+    NotRun {
+        #[serde(flatten)]
+        failure: Failure,
+        #[serde(default, skip_serializing_if = "String::is_empty")]
+        timeout_log: String,
+    },
+}
+
+/// A part of a batch that runs.
+pub enum BatchPart {
+    /// Output of the only slice, whose guest still runs.
+    Written(Vec<u8>),
+    /// The end of the next slice.
+    Ended(SliceReport),
+}
+
+pub struct SliceReport {
+    pub result: Result<RunAnswer, Failure>,
+    /// Present if several owners have run the slice.
+    pub certificate: Option<Vec<u8>>,
+    /// The log of a guest that reached its time limit, and so has no result.
+    pub timeout_log: String,
+}
+
+impl From<Failure> for SliceReport {
+    fn from(failure: Failure) -> Self {
+        Self { result: Err(failure), certificate: None, timeout_log: String::new() }
+    }
+}
+
+/// A slice file, under its name in messages.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchFile {
+    pub path: Binary,
+    /// File with its bytes, if the slice came through a pipe.
+    pub copy: Option<Binary>,
+    /// Digest of an output that the command has already. If this is the result, it is not sent.
+    pub known_output: Option<Digest>,
+    /// Files whose concatenation replaces `copy`. Not for a remote; a node of 0.4.0 ignores them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub parts: Vec<SlicePart>,
+    /// The name for [`WorldSettings::name_input`]. A node of 0.5.0 ignores it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_name: Option<String>,
+}
+
+impl BatchFile {
+    pub fn new(path: PathBuf, copy: Option<PathBuf>) -> Self {
+        Self {
+            path: Binary::of_path(path),
+            copy: copy.map(Binary::of_path),
+            known_output: None,
+            parts: Vec::new(),
+            input_name: None,
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AssetSource {
+    File(Binary),
+    /// The bytes themselves, for example from a pipe.
+    Inline(Binary),
+    /// A file of a model that a remote has stored.
+    OnRemote(Digest),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GuestSource {
+    /// The name of each file begins with its workload.
+    FromFileName,
+    Named(String),
+    Stored(Digest),
+    Module(Binary),
+}
+
+/// The reason why a batch cannot start.
+#[derive(Debug, thiserror::Error)]
+pub enum BatchError {
+    #[error("cannot read asset `{name}`, `{}`: {cause}", path.display())]
+    Asset { name: String, path: PathBuf, cause: io::Error },
+    #[error("`{name}` is refused [{code}]: {why}")]
+    Refused { name: String, code: &'static str, why: String },
+    #[error("cannot run `{name}`: {cause}")]
+    Module { name: String, cause: Arc<ModulesError> },
+    #[error(transparent)]
+    Id(#[from] NotASliceId),
+    #[error(transparent)]
+    Policy(#[from] PolicyRefusal),
+}
+
+impl BatchError {
+    pub fn of_module(name: &str, cause: Arc<ModulesError>) -> Self {
+        match &*cause {
+            ModulesError::Refused(report) if let Some(first) = report.refusals.first() => {
+                let (name, code) = (name.to_owned(), first.code());
+                Self::Refused { name, code, why: format!("{first}; {}", first.hint()) }
+            }
+            _ => Self::Module { name: name.to_owned(), cause },
+        }
+    }
+
+    /// Returns a stable name for programs.
+    pub fn code(&self) -> &'static str {
+        match self {
+            Self::Asset { .. } => "asset_unreadable",
+            Self::Refused { code, .. } => code,
+            Self::Module { cause, .. } => cause.code(),
+            Self::Id(_) => "malformed",
+            Self::Policy(error) => error.code(),
+        }
+    }
+}
+
+/// Files in the node's own state that a batch may use as assets. No other file there enters a job.
+pub trait StoredAssets: Send + Sync {
+    /// Returns the asset at `path`, if it is one of these files.
+    fn asset_at(&self, path: &Path) -> Option<Asset>;
+
+    /// Returns the one of these files that has this digest.
+    fn asset_of(&self, digest: &Digest) -> Option<Asset>;
+}
+
+/// The files of several stores.
+pub struct AssetStores(pub Vec<Arc<dyn StoredAssets>>);
+
+impl StoredAssets for AssetStores {
+    fn asset_at(&self, path: &Path) -> Option<Asset> {
+        self.0.iter().find_map(|store| store.asset_at(path))
+    }
+
+    fn asset_of(&self, digest: &Digest) -> Option<Asset> {
+        self.0.iter().find_map(|store| store.asset_of(digest))
+    }
+}
+
+/// Runner of the batches of one tenant, with the stored assets and the defaults of the node.
+#[derive(Clone)]
+pub struct BatchRunner {
+    pub runner: WorkloadRunner,
+    pub stored_assets: Arc<dyn StoredAssets>,
+    pub defaults: Arc<RunDefaults>,
+    pub tenant: Tenant,
+    pub priority: Priority,
+}
+
+impl BatchRunner {
+    /// Creates the runner of commands. Somebody waits for them, so they have their own priority.
+    pub fn of_owner(
+        runner: WorkloadRunner,
+        stored_assets: Arc<dyn StoredAssets>,
+        defaults: Arc<RunDefaults>,
+    ) -> Self {
+        Self { runner, stored_assets, defaults, tenant: Tenant::OWNER, priority: Priority::Command }
+    }
+}
+
+impl AsRef<WorkloadRunner> for BatchRunner {
+    fn as_ref(&self) -> &WorkloadRunner {
+        &self.runner
+    }
+}
+
+/// A batch that is ready to run.
+pub struct Batch {
+    pub warning: Option<PolicyWarning>,
+    runner: WorkloadRunner,
+    slices: Vec<ReadySlice>,
+    /// The lengths of the outputs that the command needs.
+    wanted_bytes: Range<u64>,
+    is_streamed: bool,
+}
+
+impl Batch {
+    /// Reads the assets, compiles the module, and opens the slices. May wait for the disk.
+    pub fn open(request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
+        node.priority.during(|| Self::open_now(request, node))
+    }
+
+    fn open_now(mut request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
+        let policy = node.defaults.policy(&node.tenant, &request.policy, &node.runner)?;
+        let workload = match std::mem::replace(&mut request.guest, GuestSource::FromFileName) {
+            GuestSource::FromFileName => None,
+            GuestSource::Named(name) => Workload::named(&name),
+            GuestSource::Stored(digest) => Some(Workload::Stored(digest)),
+            GuestSource::Module(wasm) => {
+                let prepared = node.runner.modules().prepare(wasm.0);
+                let refused = |cause| BatchError::of_module(&request.guest_name, cause);
+                Some(Workload::Module(prepared.map_err(refused)?))
+            }
+        };
+        if let Some(workload) = &workload {
+            let compiled = node.runner.modules().program(workload.module());
+            compiled.map_err(|cause| BatchError::of_module(&request.guest_name, cause))?;
+        }
+        let defaults = &node.defaults;
+        // The names of files only choose workloads that have the limits of untrusted modules.
+        let allowance = workload
+            .as_ref()
+            .map_or(defaults.of_strangers, |workload| defaults.allowance(workload));
+        let options = RunOptions {
+            tenant: node.tenant.clone(),
+            policy,
+            priority: node.priority,
+            ..RunOptions::default()
+        };
+        let warning = PolicyWarning::of_job(defaults, &node.tenant, &request.policy, &node.runner);
+        let warning = warning.filter(|_| request.with_warning);
+        let wanted_bytes = if request.with_output {
+            0..u64::MAX
+        } else {
+            1..request.preview_bytes.saturating_add(1)
+        };
+        let is_streamed = request.is_streamed && request.files.len() == 1;
+        let assets = &*node.stored_assets;
+        let slices =
+            request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;
+        Ok(Self { warning, runner: node.runner.clone(), slices, wanted_bytes, is_streamed })
+    }
+
+    /// Returns the total bytes of all slices.
+    pub fn bytes(&self) -> u64 {
+        self.slices
+            .iter()
+            .filter_map(|slice| Some(slice.request.as_ref().ok()?.slice.bytes()))
+            .sum()
+    }
+
+    /// Runs the first slice. The outer error says why it could not be opened.
+    pub async fn run_first(
+        self,
+        progress: &RunProgress,
+    ) -> Result<Result<RunAnswer, RunError>, Failure> {
+        let first = self.slices.into_iter().next();
+        let slice = first.ok_or_else(|| Failure::new("malformed", &"the batch has no slice"))?;
+        Ok(run_slice(&self.runner, slice.request?, self.wanted_bytes, slice.known_output, progress)
+            .await)
+    }
+
+    /// Runs the slices, several at once, and returns the results in the order of the files.
+    pub fn run(self) -> impl Stream<Item = BatchPart> {
+        let Self { runner, mut slices, wanted_bytes, is_streamed, .. } = self;
+        if is_streamed
+            && let Some(ReadySlice { file, request: Ok(request), .. }) =
+                slices.pop_if(|slice| slice.request.is_ok())
+        {
+            return Either::Left(streamed(runner.run_streaming(request), file, runner));
+        }
+        let backlog = runner.backlog();
+        let runs = slices.into_iter().map(move |ReadySlice { file, request, known_output }| {
+            let runner = runner.clone();
+            let wanted_bytes = wanted_bytes.clone();
+            async move {
+                let request = match request {
+                    Ok(request) => request,
+                    Err(failure) => return BatchPart::Ended(failure.into()),
+                };
+                let progress = RunProgress::default();
+                let ran = run_slice(&runner, request, wanted_bytes, known_output, &progress);
+                ended(ran.await, &file, &runner, &progress)
+            }
+        });
+        Either::Right(in_order(runs, backlog))
+    }
+}
+
+async fn run_slice(
+    runner: &WorkloadRunner,
+    request: RunRequest,
+    wanted_bytes: Range<u64>,
+    known_output: Option<Digest>,
+    progress: &RunProgress,
+) -> Result<RunAnswer, RunError> {
+    let is_wanted =
+        |output: &Blob| wanted_bytes.contains(&output.bytes) && known_output != Some(output.blake3);
+    runner.run_for_output_if(request, is_wanted, progress).await
+}
+
+/// Returns the parts of a run on the slice in `file`.
+fn streamed(
+    run: StreamingRun,
+    file: PathBuf,
+    runner: WorkloadRunner,
+) -> impl Stream<Item = BatchPart> {
+    stream::unfold((run, file, runner), async |(mut run, file, runner)| {
+        let part = match run.next().await? {
+            RunPart::Written(output) => BatchPart::Written(output),
+            RunPart::Ended(ran) => ended(ran, &file, &runner, run.progress()),
+        };
+        Some((part, (run, file, runner)))
+    })
+}
+
+/// Returns the end of the slice in `file`.
+fn ended(
+    ran: Result<RunAnswer, RunError>,
+    file: &Path,
+    runner: &WorkloadRunner,
+    progress: &RunProgress,
+) -> BatchPart {
+    let agreement = ran.as_ref().ok().and_then(|answer| answer.result.agreement.clone());
+    let certificate = agreement.map(|agreement| runner.certify(agreement).to_bytes());
+    let result = ran.map_err(|error| slice_failure(file, &error));
+    BatchPart::Ended(SliceReport { result, certificate, timeout_log: progress.timeout_log() })
+}

@@ -1,0 +1,263 @@
+//! Cluster runs: a node can let other machines run a guest. Everything else of a request stays
+//! here: the cache, the single flight, and the store of proofs.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use compute_base::blocking::blocking;
+use compute_base::digest::Digest;
+use compute_base::semaphore::FairSemaphore;
+use compute_jobs::job::{OpenSlice, OwnerName, Placement, RunRequest, SliceId, Tenant};
+use compute_layout::Verdict;
+use compute_market::{Bill, PaymentError};
+use compute_proof::{Job, SliceProof};
+use compute_sandbox::SandboxError;
+use futures_util::future::BoxFuture;
+use tokio::sync::{oneshot, watch};
+
+use super::active_runs::RunProgress;
+use super::answer::{RunAnswer, RunError, RunResult};
+use super::proof_writer::PendingReply;
+use super::single_flight::Leader;
+use super::threads::SliceThreads;
+use super::{Capacity, ResultKey, RunStep, RunnerCore, ThreadsError, WAITING_MAX, WorkloadRunner};
+
+/// A run that another machine can do.
+pub struct ClusterRun {
+    pub request: Arc<RunRequest>,
+    pub id: SliceId,
+    pub job: Job,
+    pub slice: OpenSlice,
+}
+
+/// The result of a run on other machines.
+pub enum ClusterAnswer {
+    /// The result. Its proof has been checked: it is signed, and it is for this slice and this job.
+    Ran(Box<RunResult>),
+    /// The guest's time limit has passed.
+    Deadline,
+    /// No machine could run it, so this one runs it.
+    Declined,
+    /// The caller wants the agreement of more owners than there are.
+    TooFewOwners,
+}
+
+pub type ClusterAnswerFuture<'a> = Pin<Box<dyn Future<Output = ClusterAnswer> + Send + 'a>>;
+
+/// Other machines that run guests for this node.
+pub trait ClusterRunner: Send + Sync {
+    /// Returns whether a machine is there to run something.
+    fn is_ready(&self) -> bool;
+
+    /// Returns whether a machine is there that the policy of `request` allows.
+    #[doc(hidden)]
+    fn is_ready_for(&self, _request: &RunRequest) -> bool {
+        self.is_ready()
+    }
+
+    /// Watches the number of guests that the machines run at once. Each new machine is a change.
+    #[doc(hidden)]
+    fn cores(&self) -> Option<watch::Receiver<usize>> {
+        None
+    }
+
+    /// Returns the number of runs that wait for a machine.
+    #[doc(hidden)]
+    fn waiting(&self) -> u64 {
+        0
+    }
+
+    /// Runs a guest elsewhere. A caller that drops the future cancels the run.
+    fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_>;
+
+    /// Does the same for a run whose buyer can pay only for so much gas, which is below its limit.
+    /// Declines it if it needs more.
+    #[doc(hidden)]
+    fn run_within(&self, _run: ClusterRun, _gas_allowed: u64) -> ClusterAnswerFuture<'_> {
+        Box::pin(async { ClusterAnswer::Declined })
+    }
+
+    /// Gives no more work to the machines of an owner, because one has signed a false proof.
+    fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
+
+    #[doc(hidden)]
+    fn has_expelled(&self, _owner: &OwnerName) -> bool {
+        false
+    }
+
+    /// Returns the verdict of independent engines on the proof of a run.
+    #[doc(hidden)]
+    fn verdict(&self, _run: ClusterRun, _proof: SliceProof) -> BoxFuture<'_, Verdict> {
+        Box::pin(async { Verdict::Unverifiable("the cluster has no referee".to_owned()) })
+    }
+}
+
+/// Threads that open the slices for other machines, so that these wait for no guest of this one.
+pub struct DispatchThreads {
+    pub permits: FairSemaphore<Tenant>,
+    pub threads: SliceThreads,
+}
+
+impl DispatchThreads {
+    pub fn start(capacity: Capacity) -> Result<Self, ThreadsError> {
+        let permits = FairSemaphore::new(capacity.jobs.max(1), capacity.spare_jobs, WAITING_MAX);
+        Ok(Self { permits, threads: SliceThreads::start(capacity.guests())? })
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RunPlace {
+    Here,
+    Elsewhere,
+    /// This node runs a job of a quorum only to count its gas for the bill.
+    Count,
+    /// The run needs other machines, and there are none.
+    Nowhere,
+}
+
+/// The state of this node's own count of the gas of a paid quorum.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum GasCount {
+    NotNeeded,
+    /// The run has exceeded its allowance or its timeout, as its members say.
+    Needed,
+    /// The run stays within both, and the bill holds all its gas.
+    Done,
+}
+
+impl RunPlace {
+    /// `has_others` says whether other machines are there.
+    pub const fn of(placement: Placement, has_others: bool) -> Self {
+        match placement {
+            Placement::Anywhere | Placement::Quorum(_) if has_others => Self::Elsewhere,
+            Placement::Quorum(_) => Self::Nowhere,
+            Placement::Anywhere | Placement::Here => Self::Here,
+        }
+    }
+}
+
+impl PendingReply {
+    /// Leaves the run to another machine. The caller's task waits for it, without a thread.
+    pub fn hand_over(self, run: ClusterRun, known: Option<RunAnswer>, is_replacement: bool) {
+        let Self { core, leader, reply, pins, .. } = self;
+        drop(core);
+        let step = ClusterStep { run, leader, known, is_replacement, pins };
+        drop(reply.send(RunStep::Cluster(Box::new(step))));
+    }
+}
+
+impl WorkloadRunner {
+    /// Lets results wait up to 2 ms while others are in progress, so that they share a signature.
+    /// This spares the machine that checks them much work.
+    pub fn gather_results(&self) {
+        self.0.gathers.store(true, Ordering::Relaxed);
+    }
+
+    #[doc(hidden)]
+    pub fn set_remote(&self, cluster: Arc<dyn ClusterRunner>) {
+        self.set_cluster(cluster);
+    }
+
+    #[doc(hidden)]
+    pub fn has_remote(&self) -> bool {
+        self.has_cluster()
+    }
+
+    /// Calls [`ClusterRunner::blame`], if there are other machines.
+    #[doc(hidden)]
+    pub fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
+        self.0.cluster.get().into_iter().for_each(|cluster| cluster.blame(owner, proof, why));
+    }
+
+    /// Creates a runner for audits: it runs one guest at a time, and keeps nothing.
+    pub fn auditor(&self) -> Result<Self, ThreadsError> {
+        let capacity = Capacity { jobs: 1, spare_jobs: 0, results_max: 1, results_bytes_max: 1 };
+        let core = &self.0;
+        Self::new(core.sandbox.clone(), core.modules.clone(), core.signer.clone(), None, capacity)
+    }
+}
+
+/// A run that is handed to another machine by the leader of its single flight.
+pub struct ClusterStep {
+    pub run: ClusterRun,
+    pub leader: Leader<ResultKey, RunAnswer>,
+    /// The earlier result, if the caller wants another run.
+    pub known: Option<RunAnswer>,
+    /// Whether a buyer's earlier result is withdrawn, which is not that buyer's fault.
+    is_replacement: bool,
+    pins: Vec<Arc<Digest>>,
+}
+
+impl ClusterStep {
+    /// Lets `cluster` do the run. Returns `None` if this node must do it.
+    pub async fn finish(
+        self,
+        core: Arc<RunnerCore>,
+        cluster: &dyn ClusterRunner,
+        progress: &RunProgress,
+        bill: Option<&Bill>,
+        count: GasCount,
+    ) -> Option<RunStep> {
+        let is_counted = count == GasCount::Done;
+        let Self { run, leader, known, is_replacement, pins } = self;
+        let failed = |error| Some(RunStep::Done(Err(error)));
+        let file_name = run.request.slice.file_name();
+        // This node cannot take over the run of a quorum.
+        let is_single = run.request.options.policy.placement == Placement::Anywhere;
+        let (tenant, id) = leader.key().clone();
+        if let Some(bill) = bill {
+            bill.identify(id.as_str());
+            match known {
+                _ if !bill.is_prepaid() => {}
+                _ if is_single => return None,
+                // The key's earlier request was content with less.
+                Some(_) => bill.require_funds(),
+                None if is_replacement => {}
+                // A buyer could evict its proofs in a cycle, and members would earn for each turn.
+                None => return failed(PaymentError::ProofGone.into()),
+            }
+        }
+        // A stopped run has no proof to dispute, so only this node's own count may charge for it.
+        let uncounted = bill.filter(|_| !is_counted);
+        let count_here = || (!is_single).then_some(RunStep::Count(GasCount::Needed));
+        let answer = match uncounted.map(Bill::gas_allowed) {
+            Some(gas) if gas < run.job.limits.gas => cluster.run_within(run, gas),
+            _ => cluster.run(run),
+        };
+        let result = match answer.await {
+            ClusterAnswer::Ran(result) => result,
+            ClusterAnswer::TooFewOwners => return failed(RunError::TooFewOwners),
+            _ if uncounted.is_some() => return count_here(),
+            ClusterAnswer::Deadline => return failed(SandboxError::Deadline.into()),
+            ClusterAnswer::Declined => return None,
+        };
+        let gas = result.proof.claim().gas();
+        if uncounted.is_some_and(|bill| gas > bill.gas_allowed() || bill.extend(gas).is_err()) {
+            return count_here();
+        }
+        let owners = Vec::from_iter(result.pay.iter().map(|pay| pay.owner.clone()));
+        let is_suspect = || !owners.is_empty() && owners.iter().all(|it| cluster.has_expelled(it));
+        if is_suspect() {
+            return None;
+        }
+        // Members earn for each run.
+        if let Some(bill) = bill.filter(|_| !is_replacement) {
+            bill.require_rerun(&result.proof.claim_digest());
+        }
+        let (reply, step) = oneshot::channel();
+        let reply = PendingReply { core: core.clone(), leader, reply, pins, file_name };
+        reply.persist_and_send(result.into(), known, bill);
+        let Ok(step) = step.await else { return failed(RunError::Lost) };
+        if matches!(step, RunStep::Done(_)) && !is_counted {
+            progress.gas_counter().store(gas, Ordering::Relaxed);
+        }
+        // An expulsion has missed a result that was not stored yet.
+        if is_suspect()
+            && let Ok(Err(error)) = blocking(move || core.withdraw_if_suspect(&tenant, &id)).await
+        {
+            return failed(error.into());
+        }
+        Some(step)
+    }
+}

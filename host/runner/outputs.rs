@@ -1,0 +1,111 @@
+//! Runs whose caller needs the output. The proof store has none, so the output of a known result
+//! comes from the [`OutputCache`], or else from another run.
+
+use std::sync::Arc;
+
+use compute_base::blocking::blocking;
+use compute_base::digest::Digest;
+use compute_base::storage::Reserve;
+use compute_jobs::job::{Placement, RunRequest, Tenant};
+use compute_proof::Blob;
+
+use super::{
+    CacheSource, OutputCache, RunAnswer, RunError, RunProgress, RunResult, RunnerCore,
+    WorkloadRunner,
+};
+
+impl WorkloadRunner {
+    /// Keeps the outputs that this node computes for its owner, while the disks have `reserve`
+    /// free.
+    #[doc(hidden)]
+    pub fn set_output_cache(&self, cache: OutputCache, reserve: Reserve) {
+        // A file that stays is checked again when it is used.
+        let _ = cache.prune();
+        let _ = self.0.outputs.set((cache, reserve));
+    }
+
+    /// Runs like [`WorkloadRunner::run`], and includes the guest's output. If only the proof is
+    /// known, the guest runs again.
+    pub async fn run_for_output(&self, request: RunRequest) -> Result<RunAnswer, RunError> {
+        self.run_for_other_output(request, None).await
+    }
+
+    /// Runs like [`WorkloadRunner::run_for_output`]. The output may be missing if its digest is
+    /// `known`.
+    pub async fn run_for_other_output(
+        &self,
+        request: RunRequest,
+        known: Option<Digest>,
+    ) -> Result<RunAnswer, RunError> {
+        self.output_of(request, known, &RunProgress::default()).await
+    }
+
+    /// Runs like [`WorkloadRunner::run_for_other_output`], and reports to `progress`.
+    pub async fn output_of(
+        &self,
+        request: RunRequest,
+        known: Option<Digest>,
+        progress: &RunProgress,
+    ) -> Result<RunAnswer, RunError> {
+        self.run_for_output_if(request, |output| known != Some(output.blake3), progress).await
+    }
+
+    pub(crate) async fn run_for_output_if(
+        &self,
+        request: RunRequest,
+        is_wanted: impl FnOnce(&Blob) -> bool,
+        progress: &RunProgress,
+    ) -> Result<RunAnswer, RunError> {
+        let answer = self.run_watched(request.clone(), progress).await?;
+        let is_enough = answer.result.output.is_some() || !is_wanted(&answer.result.proof.output());
+        if is_enough {
+            Ok(answer)
+        } else {
+            self.restore_output(request, &answer.result, progress).await
+        }
+    }
+
+    /// Completes a paid result that came without its output.
+    #[doc(hidden)]
+    pub async fn restore_output(
+        &self,
+        request: RunRequest,
+        paid: &RunResult,
+        progress: &RunProgress,
+    ) -> Result<RunAnswer, RunError> {
+        if let Some(result) = self.with_kept_output(&request, paid).await {
+            return Ok(RunAnswer { result: Arc::new(result), source: CacheSource::Store });
+        }
+        let mut again = request.clone().without_reuse();
+        if self.market().is_some_and(|it| it.account_of(&request.options.tenant).is_some()) {
+            // Members would earn for gas that the buyer does not pay again.
+            again.options.policy.placement = Placement::Here;
+        }
+        let answer = self.run_observed(again, progress, None).await?;
+        if answer.result.job == paid.job && answer.result.claim() != paid.claim() {
+            // The paid result was false, and a dispute refunds it. The true one needs its charge.
+            self.run_watched(request, progress).await?;
+        }
+        Ok(answer)
+    }
+
+    /// Returns a known result with its output from the cache.
+    async fn with_kept_output(&self, request: &RunRequest, known: &RunResult) -> Option<RunResult> {
+        // The rerun of a member's result is also its check.
+        let (cache, _) = self.0.outputs_for(request).filter(|_| known.member_proof.is_none())?;
+        let cache = cache.clone();
+        let output = match known.proof.output() {
+            Blob { bytes: 0, .. } => Vec::new(),
+            output => blocking(move || cache.read(&output)).await.ok()??,
+        };
+        Some(RunResult { output: Some(output), ..known.clone() })
+    }
+}
+
+impl RunnerCore {
+    /// Returns the cache, if it may have the output of this request.
+    pub fn outputs_for(&self, request: &RunRequest) -> Option<&(OutputCache, Reserve)> {
+        let is_kept = request.options.tenant == Tenant::OWNER && !request.slice.is_confidential();
+        self.outputs.get().filter(|_| is_kept)
+    }
+}

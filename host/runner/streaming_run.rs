@@ -1,0 +1,129 @@
+//! `StreamingRun`: a run whose output the caller gets while the guest writes it.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use compute_jobs::job::RunRequest;
+use compute_market::{Order, within};
+use compute_sandbox::OutputListener;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::{RunAnswer, RunError, RunProgress, WorkloadRunner};
+
+/// Most bytes that wait for a caller. A caller that falls behind gets the rest with the result.
+const WAITING_BYTES_MAX: usize = 256 << 10;
+
+/// A part of a run.
+#[derive(Debug)]
+pub enum RunPart {
+    /// Output that the guest has just written. It counts when the proof is there.
+    Written(Vec<u8>),
+    /// The last part. The output of the result includes all that was written.
+    Ended(Result<RunAnswer, RunError>),
+}
+
+/// A run in parts. Dropping it cancels the run.
+pub struct StreamingRun {
+    run: Option<AnswerFuture>,
+    output: LiveOutput,
+    progress: RunProgress,
+}
+
+type AnswerFuture = Pin<Box<dyn Future<Output = Result<RunAnswer, RunError>> + Send>>;
+
+/// Output that waits for the caller of a run.
+#[derive(Clone, Debug, Default)]
+struct LiveOutput(Arc<WaitingOutput>);
+
+#[derive(Debug, Default)]
+struct WaitingOutput {
+    bytes: Mutex<WaitingBytes>,
+    has_more: Notify,
+}
+
+#[derive(Debug, Default)]
+struct WaitingBytes {
+    waiting: Vec<u8>,
+    /// Whether some bytes were dropped. All that follow are dropped too, so there is never a gap.
+    is_cut: bool,
+}
+
+impl LiveOutput {
+    fn add(&self, output: &[u8]) {
+        let mut bytes = self.0.bytes.lock();
+        bytes.is_cut |= bytes.waiting.len() + output.len() > WAITING_BYTES_MAX;
+        if !bytes.is_cut {
+            bytes.waiting.extend_from_slice(output);
+            drop(bytes);
+            self.0.has_more.notify_one();
+        }
+    }
+
+    /// Waits for output.
+    async fn next(&self) -> Vec<u8> {
+        loop {
+            let waiting = std::mem::take(&mut self.0.bytes.lock().waiting);
+            if !waiting.is_empty() {
+                return waiting;
+            }
+            self.0.has_more.notified().await;
+        }
+    }
+}
+
+impl StreamingRun {
+    pub const fn progress(&self) -> &RunProgress {
+        &self.progress
+    }
+
+    /// Returns the next part, and `None` after the last one.
+    pub async fn next(&mut self) -> Option<RunPart> {
+        let run = self.run.as_mut()?;
+        let ended = tokio::select! {
+            biased;
+            output = self.output.next() => return Some(RunPart::Written(output)),
+            ended = run => ended,
+        };
+        self.run = None;
+        Some(RunPart::Ended(ended))
+    }
+}
+
+impl WorkloadRunner {
+    #[doc(hidden)]
+    pub fn run_heard(&self, request: RunRequest) -> StreamingRun {
+        self.run_streaming(request)
+    }
+
+    /// Runs like [`WorkloadRunner::run_for_output`], and streams the output. Only a guest on this
+    /// machine is streamed; any other output comes as a whole.
+    pub fn run_streaming(&self, request: RunRequest) -> StreamingRun {
+        let (runner, output) = (self.clone(), LiveOutput::default());
+        let streamed = output.clone();
+        let listener: OutputListener = Arc::new(move |part: &[u8]| streamed.add(part));
+        let progress = RunProgress::with_listener(listener);
+        let watched = progress.clone();
+        let run = async move { runner.output_of(request, None, &watched).await };
+        // The body of a response is polled outside of its request.
+        StreamingRun { run: Some(Box::pin(within(Order::current(), run))), output, progress }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_caller_gets_a_beginning_without_a_gap() {
+        let output = LiveOutput::default();
+        output.add(b"one ");
+        output.add(b"two");
+        assert_eq!(output.next().await, b"one two");
+        output.add(&[1; WAITING_BYTES_MAX]);
+        output.add(b"lost");
+        assert_eq!(output.next().await.len(), WAITING_BYTES_MAX);
+        output.add(b"lost too");
+        assert!(output.0.bytes.lock().waiting.is_empty());
+    }
+}

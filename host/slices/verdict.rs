@@ -1,3 +1,0 @@
-//! `Verdict`: the result of a verification.
-
-pub use compute_layout::Verdict;
