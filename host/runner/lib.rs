@@ -21,13 +21,14 @@ mod unsold;
 mod evidence;
 mod ledger_search;
 mod withdrawal;
-mod proof_writer;
 mod cluster;
+mod contradiction;
+mod proof_writer;
+mod cluster_step;
 mod backlog;
 mod output_cache;
 mod outputs;
 mod execute;
-mod contradiction;
 mod attempt;
 mod streaming_run;
 /// Limits, policies and other decisions of the node's owner about all runs.
@@ -65,13 +66,14 @@ use self::backlog::Backlogs;
 pub use self::backlog::{JobBacklog, ReportBacklog};
 use self::billing::{Billing, DefaultTimeout, OpenBill};
 pub use self::capacity::Capacity;
+use self::cluster::DispatchThreads;
 pub use self::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
 #[doc(hidden)]
 pub use self::cluster::{
     ClusterAnswer as RemoteAnswer, ClusterAnswerFuture as RemoteAnswerFuture,
     ClusterRun as RemoteRun, ClusterRunner as RemoteRunner,
 };
-use self::cluster::{ClusterStep, DispatchThreads};
+use self::cluster_step::ClusterStep;
 pub use self::earnings::{Earnings, Pay};
 #[doc(hidden)]
 pub use self::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
