@@ -16,8 +16,8 @@ use tokio::sync::oneshot;
 
 use super::active_runs::{ActiveRunGuard, RunProgress};
 use super::answer::{CacheSource, RunAnswer, RunError};
-use super::cluster::{ClusterRun, DispatchThreads, GasCount, RunPlace};
 use super::execute::CallerLink;
+use super::members::cluster::{ClusterRun, DispatchThreads, GasCount, RunPlace};
 use super::proof_writer::PendingReply;
 use super::single_flight::FlightRole;
 use super::{RunStep, RunnerCore, WorkloadRunner};

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::active_runs::RunProgress;
 use super::answer::{RunAnswer, RunError};
-use super::cluster::{ClusterAnswer, ClusterRun, ClusterRunner, GasCount};
+use super::members::cluster::{ClusterAnswer, ClusterRun, ClusterRunner, GasCount};
 use super::proof_writer::PendingReply;
 use super::single_flight::Leader;
 use super::{ResultKey, RunStep, RunnerCore};

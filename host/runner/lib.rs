@@ -15,14 +15,7 @@ mod active_runs;
 mod billing;
 mod observation;
 mod proof_store;
-mod signed_proofs;
-mod evicted;
-mod unsold;
-mod evidence;
-mod ledger_search;
-mod withdrawal;
-mod cluster;
-mod contradiction;
+mod members;
 mod proof_writer;
 mod cluster_step;
 mod backlog;
@@ -66,17 +59,19 @@ use self::backlog::Backlogs;
 pub use self::backlog::{JobBacklog, ReportBacklog};
 use self::billing::{Billing, DefaultTimeout, OpenBill};
 pub use self::capacity::Capacity;
-use self::cluster::DispatchThreads;
-pub use self::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
+use self::cluster_step::ClusterStep;
+pub use self::earnings::{Earnings, Pay};
+use self::members::cluster::DispatchThreads;
+pub use self::members::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
 #[doc(hidden)]
-pub use self::cluster::{
+pub use self::members::cluster::{
     ClusterAnswer as RemoteAnswer, ClusterAnswerFuture as RemoteAnswerFuture,
     ClusterRun as RemoteRun, ClusterRunner as RemoteRunner,
 };
-use self::cluster_step::ClusterStep;
-pub use self::earnings::{Earnings, Pay};
 #[doc(hidden)]
-pub use self::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
+pub use self::members::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
+#[doc(hidden)]
+pub use self::members::withdrawal::StoredResults;
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 #[doc(hidden)]
@@ -91,8 +86,6 @@ pub use self::streaming_run::StreamingRun as HeardRun;
 pub use self::streaming_run::{RunPart, StreamingRun};
 use self::threads::SliceThreads;
 pub use self::threads::ThreadsError;
-#[doc(hidden)]
-pub use self::withdrawal::StoredResults;
 
 /// Maximum requests that wait for a thread. In practice each entry point bounds them earlier and by
 /// tenant: HTTP by active runs, the queue by active tasks, a batch by slices ahead.
@@ -401,7 +394,7 @@ enum RunStep {
     /// Another machine is to run the guest.
     Cluster(Box<ClusterStep>),
     /// This node must count the gas of a paid quorum, or has done so.
-    Count(cluster::GasCount),
+    Count(members::cluster::GasCount),
     /// The run has another result than the stored one. `new` is present if members have run it.
     Contradicted {
         id: SliceId,

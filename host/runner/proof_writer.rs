@@ -17,9 +17,9 @@ use tokio::sync::oneshot;
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
 use super::billing::Billing;
 use super::earnings;
-use super::evidence::RecordedResult;
+use super::members::evidence::RecordedResult;
+use super::members::signed_proofs::without_signature;
 use super::proof_store::NewRecord;
-use super::signed_proofs::without_signature;
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
 

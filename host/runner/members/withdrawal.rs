@@ -7,12 +7,12 @@ use compute_base::storage::StorageError;
 use compute_jobs::job::{OwnerName, SliceId, Tenant};
 use compute_proof::SliceProof;
 
-use super::billing::Billing;
 use super::evidence::{
     DIRECTORY, MemberResult, RecordedResult, TenantEvidence, keep_evidence, revoke_confirmations,
 };
 use super::ledger_search::LedgerSearch;
-use super::{RunMark, RunResult, RunnerCore, WorkloadRunner};
+use crate::billing::Billing;
+use crate::{RunMark, RunResult, RunnerCore, WorkloadRunner};
 
 /// Results that share a sync.
 const AT_ONCE: usize = 4_096;

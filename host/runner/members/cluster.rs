@@ -12,9 +12,9 @@ use compute_proof::{Job, SliceProof};
 use futures_util::future::BoxFuture;
 use tokio::sync::watch;
 
-use super::answer::RunResult;
-use super::threads::SliceThreads;
-use super::{Capacity, ThreadsError, WAITING_MAX, WorkloadRunner};
+use crate::answer::RunResult;
+use crate::threads::SliceThreads;
+use crate::{Capacity, ThreadsError, WAITING_MAX, WorkloadRunner};
 
 /// A run that another machine can do.
 pub struct ClusterRun {

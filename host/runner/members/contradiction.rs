@@ -7,7 +7,7 @@ use compute_layout::Verdict;
 use tokio::runtime::Handle;
 
 use super::evidence::MemberResult;
-use super::{ClusterRun, RunError, RunProgress, RunResult, RunnerCore};
+use crate::{ClusterRun, RunError, RunProgress, RunResult, RunnerCore};
 
 impl RunnerCore {
     /// Takes back a false result and expels its owners, so that another attempt can succeed; or

@@ -16,7 +16,8 @@ use compute_proof::{Agreement, JSON_BYTES_MAX, SliceProof};
 use compute_sandbox::Outcome;
 
 use super::evicted::{self, EvictedSale};
-use super::{ProofStore, unsold};
+use super::unsold;
+use crate::ProofStore;
 
 pub const DIRECTORY: &str = "withdrawn";
 
@@ -70,7 +71,7 @@ impl<'a> RecordedResult<'a> {
     }
 
     /// Returns what the ledger has of an unsold result.
-    pub(super) fn key(self) -> u64 {
+    pub(crate) fn key(self) -> u64 {
         key_of(&self.digest())
     }
 

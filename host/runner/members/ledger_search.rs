@@ -9,7 +9,7 @@ use compute_market::{Market, SoldResult, UnsoldResults};
 
 use super::evicted::EvictedSale;
 use super::evidence::{EvidenceFile, RecordedResult, TenantEvidence, keep_sales, keep_unsold};
-use super::{ProofStore, RunMark, RunnerCore};
+use crate::{ProofStore, RunMark, RunnerCore};
 
 pub struct LedgerSearch<'a> {
     pub core: &'a RunnerCore,

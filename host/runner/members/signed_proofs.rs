@@ -11,8 +11,8 @@ use compute_base::storage::StorageError;
 use compute_jobs::job::{SliceId, Tenant};
 use compute_proof::{SliceProof, UnsignedProof};
 
-use super::proof_store::ProofRecord;
-use super::{ResultKey, RunAnswer, RunResult, RunnerCore, WorkloadRunner};
+use crate::proof_store::ProofRecord;
+use crate::{ResultKey, RunAnswer, RunResult, RunnerCore, WorkloadRunner};
 
 pub fn without_signature(proof: &SliceProof) -> UnsignedProof {
     UnsignedProof::new(proof.claim().clone(), proof.observed().clone())
