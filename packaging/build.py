@@ -49,7 +49,7 @@ COMPLETIONS = {
 DEBIAN_ZSH = f"zsh/vendor-completions/_{NAME}"
 
 # The sources that pin the wheels of `module get`.
-WHEEL_PINS = ["host/python_data/version.rs", "host/agents/known.rs"]
+WHEEL_PINS = ["host/agents/python_data/version.rs", "host/agents/known.rs"]
 
 # PyPI's default limit for a file.
 WHEEL_BYTES_MAX = 100 * 2**20

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 
 use crate::pypi::WheelSet;
+use crate::python_data::{BuiltRuntime, Version, Wheel, read_zip};
 use compute_base::digest::Digest;
-use compute_python_data::{BuiltRuntime, Version, Wheel, read_zip};
 
 /// CPython for `--python`.
 pub const PYTHON: &str = "python";
@@ -36,7 +36,7 @@ impl KnownProgram {
     pub fn all() -> impl Iterator<Item = Self> {
         let known = compute_layout::INTERPRETERS.iter();
         let known = known.map(|it| (it.name, it.module.parse().expect("it is a digest")));
-        let newest = (compute_python_data::NAME, compute_python_data::NEWEST.module());
+        let newest = (crate::python_data::NAME, crate::python_data::NEWEST.module());
         known.chain([newest]).map(|(name, module)| Self { name, module })
     }
 
@@ -104,8 +104,8 @@ impl KnownProgram {
 
 #[cfg(test)]
 mod tests {
+    use crate::python_data::{ARGUMENT, VERSIONS};
     use compute_layout::KnownInterpreter;
-    use compute_python_data::{ARGUMENT, VERSIONS};
 
     #[test]
     fn the_verifiers_know_each_version_of_the_runtime() {

@@ -2,6 +2,8 @@
 //!
 //! The modules are in reading order, and each uses only those above it.
 
+/// The runtime `python-data`.
+pub mod python_data;
 mod runtimes;
 /// Wheels as files of a runtime.
 pub mod packages;
@@ -40,7 +42,6 @@ pub use self::sensitive::{LISTED_MAX, SensitiveFiles, describe_files, files_of_s
 pub use self::session::{PythonSession, StepLimits, warm_up};
 pub use self::shown::{shown_files, shown_page};
 pub use self::write_back::{RestoreReport, RestoredFile, restore_files};
-pub use compute_python_data as python_data;
 pub use compute_view::session::{
     FileDigests, FileHistory, OTHER_INPUT, OutsideChange, OutsideChangeKind, StateLayer, StepHead,
     StepLinks, StepOutput,

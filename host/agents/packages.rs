@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 
 use anyhow::{Context as _, bail, ensure};
 
-use compute_python_data::read_zip;
+use crate::python_data::read_zip;
 use compute_sandbox::{ArchiveContent, ArchiveWriter, is_file_name, read_archive};
 
 /// The directory of added packages, which comes before those of the runtime in `sys.path`.

@@ -13,9 +13,9 @@ use zip::ZipArchive;
 
 use self::settings::{IndexSettings, variable};
 use self::tools::{PackageTool, UnknownIndex};
+use crate::python_data::Wheel;
 use compute_base::node_files;
 use compute_base::private_file::{open_regular, read_up_to};
-use compute_python_data::Wheel;
 
 /// Longest wheel, and longest page of an index.
 const BYTES_MAX: u64 = 256 << 20;

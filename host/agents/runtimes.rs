@@ -11,6 +11,7 @@ use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use crate::python_data::{ARGUMENT, NAME, VERSIONS, Version};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::private_file;
@@ -18,7 +19,6 @@ use compute_base::storage::if_exists;
 use compute_jobs::job::{Asset, MappedTrees};
 use compute_jobs::modules::ModuleName;
 use compute_proof::Job;
-use compute_python_data::{ARGUMENT, NAME, VERSIONS, Version};
 use compute_runner::batch::{AssetSource, StoredAssets};
 use compute_sandbox::ROOT_TREE;
 

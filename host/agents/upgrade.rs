@@ -2,9 +2,9 @@
 
 use std::io;
 
+use crate::python_data::Version;
 use crate::runtimes::{Runtimes, StoredRuntime};
 use compute_proof::Job;
-use compute_python_data::Version;
 
 pub struct StepRuntime {
     pub runtime: StoredRuntime,

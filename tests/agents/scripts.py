@@ -127,7 +127,7 @@ def plain_python(node: Node) -> None:
     assert json.loads(failed.stdout)["job"]["module"] == plain
     assert "--runtime python-data" in node.run("run", "--python", "hidden.py").stderr
     assert json.loads(node.output("run", "--python=alone.py", "--arg=x", "--json"))["job"]["module"] != plain
-    shutil.copytree(ROOT / "host/python_data/v1", node.work / "driver/runtime")
+    shutil.copytree(ROOT / "host/agents/python_data/v1", node.work / "driver/runtime")
     node.output("runtime", "add", "plain", "--module", "python", "--root", "driver", "--arg", "/runtime/main.py")
     node.output("run", "--python", "other.py", "--runtime", "plain", "--arg", "y", "--out", "plain")
     assert (node.work / "plain/other.py.output/stdout.txt").read_text() == "['y', 'y']\n"

@@ -9,9 +9,9 @@ use reqwest::{Client, Response, StatusCode, Url};
 
 use super::BYTES_MAX;
 use super::settings::{IndexSettings, add_netrc_credentials};
+use crate::python_data::Wheel;
 use compute_base::http_client;
 use compute_interface::client;
-use compute_python_data::Wheel;
 
 const PYPI: &str = "https://pypi.org/simple";
 

@@ -13,7 +13,7 @@ use zip::{CompressionMethod, ZipWriter};
 
 use super::settings::IndexSettings;
 use super::{WheelSet, read};
-use compute_python_data::Wheel;
+use crate::python_data::Wheel;
 
 /// Most words that an error quotes from a tool: a few lines.
 const QUOTED_WORDS_MAX: usize = 60;

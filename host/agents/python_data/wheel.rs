@@ -3,9 +3,8 @@
 use std::io::Cursor;
 
 use anyhow::Context as _;
-use zip::ZipArchive;
-
 use compute_base::private_file::read_up_to;
+use zip::ZipArchive;
 
 /// Most bytes of all files in an archive.
 const UNPACKED_BYTES_MAX: u64 = 1 << 30;

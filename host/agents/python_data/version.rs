@@ -1,11 +1,11 @@
 //! `Version`: what each version of the runtime is made from, and what a model must know about it.
 
 use anyhow::{Context as _, ensure};
-
-use crate::module;
-use crate::tree::{CHANGES_3, DRIVER_1, DRIVER_2, Driver, append_image, root_tree};
-use crate::wheel::{Wheel, read_zip};
 use compute_base::digest::Digest;
+
+use crate::python_data::module;
+use crate::python_data::tree::{CHANGES_3, DRIVER_1, DRIVER_2, Driver, append_image, root_tree};
+use crate::python_data::wheel::{Wheel, read_zip};
 
 /// The name of the newest version.
 pub const NAME: &str = "python-data";

@@ -1,7 +1,8 @@
 //! The root tree: the interpreter's library, more packages, and our driver.
 
-use crate::wheel::read_zip;
 use compute_sandbox::ArchiveWriter;
+
+use crate::python_data::wheel::read_zip;
 
 /// The place where the interpreter expects its library. A directory with this name lets packages
 /// open their data files.

@@ -5,7 +5,7 @@
 
 use anyhow::ensure;
 
-use crate::patch::ModulePatch;
+use crate::python_data::patch::ModulePatch;
 
 const DESCRIPTOR: &str = "call $PyArray_DescrFromType";
 

@@ -1,6 +1,6 @@
 //! Replaces 32-bit counters of compiled statistics. `v3/node_runtime/counters.py` has the others.
 
-use crate::patch::ModulePatch;
+use crate::python_data::patch::ModulePatch;
 
 pub fn widen(patch: &mut ModulePatch<'_>) -> anyhow::Result<()> {
     average_ranks(patch)?;

@@ -3,7 +3,7 @@
 use wasmparser::FuncType;
 use wasmparser::ValType::{I32, I64};
 
-use crate::patch::ModulePatch;
+use crate::python_data::patch::ModulePatch;
 
 pub fn multiply_in_host(patch: &mut ModulePatch<'_>) -> anyhow::Result<()> {
     // The only caller of the foreign import raises an exception instead.

@@ -4,7 +4,7 @@
 //! Each size of a dlmalloc chunk, a multiple of 16, has a list. Its head is at `HEADS + size`: the
 //! first block (i32), and the number of blocks (i32). A freed block begins with the former head.
 
-use crate::patch::ModulePatch;
+use crate::python_data::patch::ModulePatch;
 
 /// Address of the heap's first block. Sessions save it like any other.
 const HEADS: u32 = 28_063_200;

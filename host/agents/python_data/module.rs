@@ -1,10 +1,7 @@
 //! The module of each version, made from that of the wheel.
 
-use crate::counters;
-use crate::free_lists;
-use crate::integers;
-use crate::patch::ModulePatch;
-use crate::products;
+use crate::python_data::patch::ModulePatch;
+use crate::python_data::{counters, free_lists, integers, products};
 
 /// The code that the interpreter runs when it starts, and our replacement.
 const IMPORTS: &str = "import encodings, io, os, sys, json, csv, re, _colorize";
