@@ -29,7 +29,7 @@ PROGRAMS = {
 # Licences of the C libraries, which belong to no crate.
 C_LIBRARIES = ROOT / "workloads/lib/codecs-sys/licenses"
 # Libraries of the web UI, each with a file NAME.LICENSE.
-SCRIPTS = ROOT / "host/http/page/scripts/vendor"
+SCRIPTS = ROOT / "host/app/http/page/scripts/vendor"
 LICENSE = re.compile(r"(un)?licen[cs]e|copying|copyright|notice|patents", re.IGNORECASE)
 # For packages whose authors have left out the text.
 MIT = """\

@@ -1,5 +1,5 @@
 //! Checks the manual against the program: the `sh` blocks of `DOCUMENTS` and the walk-throughs run,
-//! and reference tables match the code. `host/cli/manual.rs` parses all other command lines.
+//! and reference tables match the code. `host/app/cli/manual.rs` parses all other command lines.
 
 use std::process::Command;
 

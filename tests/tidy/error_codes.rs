@@ -11,8 +11,8 @@ fn each_outcome_and_error_code_is_documented() {
     for source in [
         "primitives/outcome",
         "sandbox/error",
-        "slices/modules/stored/error",
-        "slices/runner/answer",
+        "jobs/modules/stored/error",
+        "runner/answer",
         "commands/run",
         "commands/proof",
         "proof/codec",

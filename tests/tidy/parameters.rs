@@ -3,7 +3,7 @@
 use super::{read, root, sources};
 
 /// `Tile::read` is a released item of the library, and `From` takes one value.
-const EXEMPT: [&str; 2] = ["matmul/tile.rs", "slices/runner/proof_store.rs"];
+const EXEMPT: [&str; 2] = ["matmul/tile.rs", "runner/proof_store.rs"];
 
 #[test]
 fn no_parameter_is_a_tuple() {

@@ -39,7 +39,8 @@ fn api_routes(node: &TestNode) -> BTreeSet<String> {
 
 fn page_routes() -> BTreeSet<String> {
     let files = ["page", "page/navigation", "page/runs", "page/runs/sessions"];
-    let read = |name| std::fs::read_to_string(root().join(format!("host/http/{name}.rs"))).unwrap();
+    let read =
+        |name| std::fs::read_to_string(root().join(format!("host/app/http/{name}.rs"))).unwrap();
     let source = files.map(read).concat();
     let paths = source.split("\"/").skip(1).map(|rest| rest.split('"').next().unwrap());
     // A hint mentions this route of the API.

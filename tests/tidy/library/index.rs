@@ -52,7 +52,8 @@ impl Index {
         let mut index = Self::default();
         for file in sources.keys().filter(|file| file.ends_with("lib.rs")) {
             let folder = file.parent().unwrap();
-            let package = folder.file_name().unwrap_or("host".as_ref());
+            let package = folder.file_name().filter(|name| *name != "app");
+            let package = package.unwrap_or("host".as_ref());
             index.add_file(sources, &format!("compute_{}", package.display()), folder, file);
         }
         while let Some((module, invocation)) = index.invocations.pop() {

@@ -1,0 +1,180 @@
+//! `Reload`: new tokens, prices and certificate for a node that serves.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use axum::http::Method;
+use axum::routing::post;
+use axum::{Json, Router};
+use compute_base::blocking::blocking;
+use compute_base::digest::Digest;
+use compute_interface::access::{Expiry, Exposure, Token, Tokens};
+use compute_interface::auth::Authenticator;
+use compute_interface::operation::{FieldLocation, Operation};
+use compute_interface::problem::HttpProblem;
+use compute_interface::tls::{ServerCertificate, Tls};
+use compute_market::Market;
+use serde::{Deserialize, Serialize};
+
+use crate::config::{Config, ConfigFile, TokenEntry, token_hashes};
+use crate::http::TokenRegistry;
+use crate::node::DataDir;
+
+// No owner: a slow reload must not overwrite a later one, or a revocation.
+static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+
+/// Access settings, read from the config.
+pub struct AccessSettings {
+    pub tokens: Tokens,
+    /// `None` if TLS is not configured.
+    pub certificate: Option<ServerCertificate>,
+}
+
+impl AccessSettings {
+    pub fn read(config: &Config, data_dir: &DataDir) -> anyhow::Result<Self> {
+        let certificate = data_dir.certificate(config)?;
+        Ok(Self { tokens: config.tokens()?, certificate })
+    }
+}
+
+/// Reloads the running node as SIGHUP does. The response is the node's address for its clients.
+#[derive(Serialize)]
+pub struct ReloadAccess {}
+
+impl Operation for ReloadAccess {
+    type Answer = String;
+    const METHOD: Method = Method::POST;
+    const PATH: &str = "/v1/local/reload";
+}
+
+/// Makes the running node refuse a token. The response is its hash, if the node had it.
+#[derive(Serialize, Deserialize)]
+pub struct RevokeToken {
+    pub name: String,
+}
+
+impl Operation for RevokeToken {
+    type Answer = Option<Digest>;
+    const METHOD: Method = Method::POST;
+    const FIELDS: FieldLocation = FieldLocation::Body;
+    const PATH: &str = "/v1/local/revoke";
+}
+
+/// State for a reload, by SIGHUP or by a command.
+pub struct Reload {
+    pub data_dir: DataDir,
+    pub addresses: Vec<SocketAddr>,
+    pub is_behind_proxy: bool,
+    pub exposure: Exposure,
+    pub authenticator: Arc<Authenticator>,
+    pub tls: Option<Tls>,
+    pub market: Arc<Market>,
+}
+
+impl Reload {
+    pub fn route(self: Arc<Self>) -> Router {
+        let authenticator = self.authenticator.clone();
+        let revoke = async move |Json(RevokeToken { name }): Json<RevokeToken>| {
+            Json(authenticator.revoke(|token| token.name.token() == Some(&name)).pop())
+        };
+        let reload = async move || match self.clone().execute_and_log().await {
+            Ok(()) => Ok(Json(self.url())),
+            Err(error) => Err(HttpProblem::malformed(format!("{error:#}"))),
+        };
+        Router::new().route(ReloadAccess::PATH, post(reload)).route(RevokeToken::PATH, post(revoke))
+    }
+
+    /// Adds a customer, and returns the secret of its token.
+    pub fn invite(&self, name: &str) -> anyhow::Result<String> {
+        anyhow::ensure!(
+            !self.data_dir.read_config()?.tokens.is_empty(),
+            "the first token would lock you out; create your own first: `node token new me \
+            --permission admin --save`"
+        );
+        let secret = self.data_dir.add_customer(name)?;
+        self.execute().map(|_| secret)
+    }
+
+    /// Returns the address for clients, with a placeholder for what only the owner knows.
+    fn url(&self) -> String {
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        match self.addresses.first().filter(|_| !self.is_behind_proxy) {
+            Some(all) if all.ip().is_unspecified() => format!("{scheme}://HOST:{}", all.port()),
+            Some(address) => format!("{scheme}://{address}"),
+            None => "https://HOST".to_owned(),
+        }
+    }
+
+    pub async fn execute_and_log(self: Arc<Self>) -> anyhow::Result<()> {
+        let reloaded = blocking(move || self.execute()).await?;
+        match &reloaded {
+            Ok(tokens) => tracing::info!(tokens, "reloaded tokens and certificate"),
+            Err(error) => tracing::error!(
+                "cannot reload tokens and certificate; the former ones stay in use: {error:#}"
+            ),
+        }
+        reloaded.map(drop)
+    }
+
+    /// Replaces the tokens, the prices and the certificate, all or none; but a revocation always
+    /// takes effect. Returns the number of tokens.
+    fn execute(&self) -> anyhow::Result<usize> {
+        let _turn = ONE_AT_A_TIME.lock();
+        self.replace_all().inspect_err(|_| self.apply_revocations())
+    }
+
+    fn apply_revocations(&self) {
+        let Ok(file) = ConfigFile::lock(&self.data_dir.config_file()) else { return };
+        // A file without tokens is more likely half written.
+        if file.token_names().next().is_none() {
+            return;
+        }
+        self.authenticator.revoke(|token: &Token| {
+            let name = token.name.token().unwrap_or_default();
+            match file.token(name) {
+                Some(it) => it.hash != token.hash || it.expires.is_some_and(Expiry::has_passed),
+                None => !file.token_names().any(|known| known == name),
+            }
+        });
+    }
+
+    fn replace_all(&self) -> anyhow::Result<usize> {
+        self.data_dir.check_complete()?;
+        let config = self.data_dir.read_config()?;
+        let AccessSettings { tokens, certificate } = AccessSettings::read(&config, &self.data_dir)?;
+        let exposure =
+            Exposure::of(&self.addresses, &tokens, certificate.is_some(), self.is_behind_proxy)?;
+        if exposure != self.exposure || certificate.is_some() != self.tls.is_some() {
+            anyhow::bail!("TLS can only be turned on or off at a start; restart the node");
+        }
+        if config.market.is_on() != self.data_dir.config()?.market.is_on() {
+            anyhow::bail!("`[market]` can only be turned on or off at a start; restart the node");
+        }
+        self.data_dir.record_tokens(&config)?;
+        // A new token must not run before its account is known.
+        self.market.offer(self.data_dir.market_terms(&config))?;
+        self.authenticator.set_shop(config.market.shop.is_some());
+        let count = tokens.list().len();
+        self.authenticator.replace(tokens);
+        if let (Some(tls), Some(certificate)) = (&self.tls, certificate) {
+            tls.replace(certificate);
+        }
+        Ok(count)
+    }
+}
+
+impl TokenRegistry for Reload {
+    fn list(&self) -> anyhow::Result<Vec<(String, TokenEntry)>> {
+        Ok(self.data_dir.read_config()?.tokens.into_iter().collect())
+    }
+
+    fn revoke(&self, name: &str) -> anyhow::Result<()> {
+        let _turn = ONE_AT_A_TIME.lock();
+        let mut hashes = self.authenticator.revoke(|token| token.name.token() == Some(name));
+        hashes.extend(token_hashes(&self.data_dir.config_file(), name));
+        anyhow::ensure!(!hashes.is_empty(), "there is no token `{name}`");
+        let recorded = hashes.iter().try_for_each(|hash| self.data_dir.record_revocation(hash));
+        recorded.context("the token works again after the next reload or start")
+    }
+}

@@ -1,0 +1,78 @@
+//! New and revoked tokens of a data directory.
+//!
+//! A revocation is an empty file in `state/revoked/`, whose name is the token's hash. It overrides
+//! the config, which may be invalid at that moment, or be restored from a copy later.
+
+use std::io;
+use std::path::PathBuf;
+
+use anyhow::{Context as _, ensure};
+use compute_base::digest::Digest;
+use compute_base::private_file;
+use compute_base::storage::if_exists;
+use compute_interface::access::{Expiry, Permission, Secret};
+
+use super::DataDir;
+use crate::config::{Config, ConfigFile, TokenEntry, account_name};
+
+impl DataDir {
+    /// Adds a token to the config, in place of an expired one of its name.
+    pub(crate) fn add_token(&self, name: &str, entry: &TokenEntry) -> anyhow::Result<()> {
+        self.create()?;
+        self.check_complete()?;
+        let mut file = ConfigFile::lock(&self.config_file())?;
+        let mut config = file.config()?;
+        self.expire_revoked(&mut config)?;
+        if let Some(former) = config.tokens.get(name) {
+            ensure!(
+                former.expires.is_some_and(Expiry::has_passed),
+                "the token `{name}` exists; run `node token revoke {name}` first"
+            );
+            file.remove_token(name)?;
+        }
+        file.add_token(name, entry)?;
+        let config = file.config()?;
+        file.save()?;
+        Ok(self.record_tokens(&config)?)
+    }
+
+    /// Adds a token that pays from the account of its name, and returns its secret.
+    pub(crate) fn add_customer(&self, name: &str) -> anyhow::Result<String> {
+        let account = Some(account_name(name).map_err(anyhow::Error::msg)?);
+        ensure!(
+            self.read_config()?.market.is_on(),
+            "this node has no prices, so a customer would pay nothing; set them under `[market]`"
+        );
+        ensure!(!["house", "outside"].contains(&name), "the ledger uses the name `{name}` itself");
+        let secret = Secret::generate()?;
+        let permissions = [Permission::Run, Permission::Upload].into();
+        let entry = TokenEntry::new(Secret::hash(secret.as_str()), permissions);
+        self.add_token(name, &TokenEntry { account, ..entry })?;
+        Ok(secret.as_str().to_owned())
+    }
+
+    /// Records durably that the token with this hash is revoked.
+    pub(crate) fn record_revocation(&self, hash: &Digest) -> anyhow::Result<()> {
+        self.create()?;
+        let directory = self.revoked();
+        private_file::make_directory(&directory)
+            .and_then(|()| private_file::replace(&directory.join(hash.to_string()), b""))
+            .with_context(|| format!("cannot record the revocation in `{}`", directory.display()))
+    }
+
+    /// Lets the revoked tokens expire. They stay, because a node without tokens accepts everybody.
+    pub(super) fn expire_revoked(&self, config: &mut Config) -> io::Result<()> {
+        for token in config.tokens.values_mut() {
+            let path = self.revoked().join(token.hash.to_string());
+            let has_expired = token.expires.is_some_and(Expiry::has_passed);
+            if !has_expired && if_exists(path.symlink_metadata())?.is_some() {
+                token.expires = Some(TokenEntry::REVOKED);
+            }
+        }
+        Ok(())
+    }
+
+    fn revoked(&self) -> PathBuf {
+        self.state().join("revoked")
+    }
+}
