@@ -2,6 +2,7 @@
 
 mod documents;
 mod error_codes;
+mod layers;
 mod library;
 mod limits;
 mod parameters;
@@ -208,7 +209,7 @@ fn homes() -> BTreeMap<String, BTreeSet<String>> {
 fn packages() -> Vec<(String, PathBuf)> {
     let folders = std::fs::read_dir(root().join("host")).unwrap();
     let folders = folders.map(|entry| entry.unwrap().path());
-    let own = folders.filter(|folder| folder.join("Cargo.toml").exists()).map(|folder| {
+    let own = folders.filter(|folder| !folder.ends_with("app")).map(|folder| {
         let name = folder.file_name().unwrap().to_str().unwrap().to_owned();
         (name, folder)
     });
@@ -243,28 +244,6 @@ fn each_dependency_has_a_reason_and_a_home() {
         }
     }
     assert_eq!(named, homes, "the manifests and docs/dependencies.md differ");
-}
-
-/// Returns the packages of the program that the build of a package includes, and the package.
-fn built_for(package: &str) -> BTreeSet<String> {
-    let manifest = root().join("host").join(package).join("Cargo.toml");
-    let manifest: toml::Table = read(manifest).parse().unwrap();
-    let tables = ["dependencies", "dev-dependencies"].iter().filter_map(|name| manifest.get(*name));
-    let names = tables.flat_map(|table| table.as_table().unwrap().keys());
-    let own = names.filter_map(|name| name.strip_prefix("compute-"));
-    let own = own.filter(|name| *name != "workspace-hack");
-    own.flat_map(|name| built_for(&name.replace('-', "_"))).chain([package.to_owned()]).collect()
-}
-
-#[test]
-fn an_edit_of_a_kernel_rebuilds_no_courier() {
-    assert!(built_for("jobs").contains("matmul"));
-    for package in ["base", "proof", "interface", "prices", "market", "courier"] {
-        let built = built_for(package);
-        for kernel in ["matmul", "decoder"] {
-            assert!(!built.contains(kernel), "`{package}` depends on `{kernel}`: {built:?}");
-        }
-    }
 }
 
 #[test]
