@@ -55,19 +55,20 @@ impl<'a, S: Simd> RowPanel<'a, S> {
         Self { bytes: &bytes[..S::LANES * row_bytes], row_bytes, lanes: PhantomData }
     }
 
+    /// Decodes the [`WeightFormat`] with the discriminant `FORMAT`, and compiles no other.
     #[inline(always)]
-    pub fn decode(&self, format: WeightFormat, sink: &mut impl WeightSink<S>) {
+    pub fn decode<const FORMAT: u8>(&self, sink: &mut impl WeightSink<S>) {
         macro_rules! each_step {
             ($($format:ident($at:ident) => $step:expr,)*) => {
-                match format {$(
-                    WeightFormat::$format => {
-                        let bytes = WeightFormat::$format.step_bytes();
-                        for step in 0..self.row_bytes / bytes {
-                            let $at = step * bytes;
-                            $step;
-                        }
+                $(if const { FORMAT == WeightFormat::$format as u8 } {
+                    let bytes = WeightFormat::$format.step_bytes();
+                    for step in 0..self.row_bytes / bytes {
+                        let $at = step * bytes;
+                        $step;
                     }
-                )*}
+                } else)* {
+                    unreachable!("each format has a step")
+                }
             };
         }
         each_step! {

@@ -26,6 +26,24 @@ pub enum WeightFormat {
     Mxfp4,
 }
 
+/// Evaluates `$body` with the constant `$name`, which is `$format as u8`. The body is compiled once
+/// for each format.
+macro_rules! with_constant_format {
+    ($name:ident = $format:expr => $body:expr) => {
+        with_constant_format!($name, $format, $body;
+            F32 F16 Bf16 Q4_0 Q4_1 Q5_0 Q5_1 Q8_0 Q4K Q5K Q6K Q2K Q3K Iq4Nl Iq4Xs Mxfp4)
+    };
+    ($name:ident, $format:expr, $body:expr; $($variant:ident)*) => {
+        match $format {$(
+            WeightFormat::$variant => {
+                const $name: u8 = WeightFormat::$variant as u8;
+                $body
+            }
+        )*}
+    };
+}
+pub(crate) use with_constant_format;
+
 impl WeightFormat {
     /// Returns the format with this number in GGUF.
     pub const fn of(number: u32) -> Option<Self> {

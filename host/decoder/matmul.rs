@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use compute_matmul::ROUNDING_SHIFT;
 
 use crate::blocks::{RowPanel, WeightGroup, WeightSink};
-use crate::format::{FLOAT_GROUP, GROUP, WeightFormat};
+use crate::format::{FLOAT_GROUP, GROUP, WeightFormat, with_constant_format};
 use crate::math::largest_bits;
 use crate::simd::scalar::Scalar;
 use crate::simd::{LANES_MAX, Simd};
@@ -91,7 +91,8 @@ impl<'a> WeightMatrix<'a> {
     pub fn dequantize(self, row: usize, to: &mut [f32]) {
         let (bytes, row_bytes) = self.padded(row, 1);
         let mut sink = RowWriter { to: to.iter_mut(), zero: self.format.zero().unwrap_or(0) };
-        RowPanel::<Scalar>::new(&bytes, row_bytes).decode(self.format, &mut sink);
+        let panel = RowPanel::<Scalar>::new(&bytes, row_bytes);
+        with_constant_format!(FORMAT = self.format => panel.decode::<FORMAT>(&mut sink));
     }
 
     /// Multiplies [`TASK_ROWS`] rows from `first` on with the inputs of each token.
@@ -103,21 +104,35 @@ impl<'a> WeightMatrix<'a> {
         products: &mut [[f32; TASK_ROWS]],
     ) {
         let (bytes, row_bytes) = self.padded(first, TASK_ROWS);
-        let MatrixInputs { floats, quantized } = inputs;
-        for row in (0..TASK_ROWS).step_by(S::LANES) {
-            let panel = RowPanel::<S>::new(&bytes[row * row_bytes..], row_bytes);
-            if let [products] = products {
-                // In generation, the one sum stays in a register.
-                let sums = &mut [S::floats(0.0)];
-                panel.decode(self.format, &mut ProductSums { floats, quantized, sums });
-                S::store(sums[0], &mut products[row..]);
-                continue;
-            }
-            let sums = &mut [S::floats(0.0); BATCH_TOKENS][..products.len()];
-            panel.decode(self.format, &mut ProductSums { floats, quantized, sums });
-            for (sums, products) in sums.iter().zip(&mut *products) {
-                S::store(*sums, &mut products[row..]);
-            }
+        // LLVM's time grows faster than the size of a function, so each format has its own.
+        with_constant_format!(FORMAT = self.format => S::apart(
+            #[inline(always)]
+            || multiply_rows::<S, FORMAT>(&bytes, row_bytes, inputs, products)
+        ));
+    }
+}
+
+/// Multiplies [`TASK_ROWS`] padded rows with the inputs of each token.
+#[inline(always)]
+fn multiply_rows<S: Simd, const FORMAT: u8>(
+    bytes: &[u8],
+    row_bytes: usize,
+    MatrixInputs { floats, quantized }: MatrixInputs<'_>,
+    products: &mut [[f32; TASK_ROWS]],
+) {
+    for row in (0..TASK_ROWS).step_by(S::LANES) {
+        let panel = RowPanel::<S>::new(&bytes[row * row_bytes..], row_bytes);
+        if let [products] = products {
+            // In generation, the one sum stays in a register.
+            let sums = &mut [S::floats(0.0)];
+            panel.decode::<FORMAT>(&mut ProductSums { floats, quantized, sums });
+            S::store(sums[0], &mut products[row..]);
+            continue;
+        }
+        let sums = &mut [S::floats(0.0); BATCH_TOKENS][..products.len()];
+        panel.decode::<FORMAT>(&mut ProductSums { floats, quantized, sums });
+        for (sums, products) in sums.iter().zip(&mut *products) {
+            S::store(*sums, &mut products[row..]);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The vector operations from which all kernels are built. A lane belongs to one output.
 //!
 //! All functions are inlined into one that enables the instruction set. A closure would not be, so
-//! kernels use plain loops.
+//! kernels use plain loops. [`Simd::apart`] begins another such function.
 
 /// Defines methods of [`Simd`] by their intrinsics.
 macro_rules! intrinsics {
@@ -14,6 +14,20 @@ macro_rules! intrinsics {
             unsafe { $body }
         }
     )*};
+}
+
+/// Implements [`Simd::apart`] for an instruction set with these features.
+#[cfg(any(target_arch = "x86_64", target_arch = "wasm32"))]
+macro_rules! call_apart {
+    ($features:literal, $work:expr) => {{
+        #[inline(never)]
+        #[target_feature(enable = $features)]
+        unsafe fn call(work: impl FnOnce()) {
+            work();
+        }
+        // SAFETY: `InstructionSet` selects an implementation only if the CPU has it.
+        unsafe { call($work) }
+    }};
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -92,6 +106,13 @@ pub trait Simd {
         let magnitude = Self::and(a, Self::words(MAGNITUDE_MASK));
         let carry = Self::add_words(magnitude, Self::words((1 << 31) - TINY_BITS));
         Self::from_bits(Self::and(a, Self::shr_signed(carry, 31)))
+    }
+
+    /// Calls `work`, which must be `#[inline(always)]`, in a function of its own that enables the
+    /// instruction set.
+    #[inline(never)]
+    fn apart(work: impl FnOnce()) {
+        work();
     }
 
     /// Begins to load a cache line. Any address is allowed.

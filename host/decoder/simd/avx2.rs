@@ -31,6 +31,11 @@ impl Simd for Avx2 {
     type Floats = __m256;
 
     #[inline(always)]
+    fn apart(work: impl FnOnce()) {
+        call_apart!("avx2,f16c", work);
+    }
+
+    #[inline(always)]
     unsafe fn transpose(first: *const u8, stride: usize) -> [__m256i; 4] {
         // SAFETY: the CPU has the instructions, and the caller guarantees the bytes.
         unsafe {

@@ -41,6 +41,15 @@ impl<const VNNI: bool> Simd for Avx512<VNNI> {
     type Floats = __m512;
 
     #[inline(always)]
+    fn apart(work: impl FnOnce()) {
+        if const { VNNI } {
+            call_apart!("avx512bw,avx512vl,avx512vnni", work);
+        } else {
+            call_apart!("avx512bw,avx512vl", work);
+        }
+    }
+
+    #[inline(always)]
     unsafe fn transpose(first: *const u8, stride: usize) -> [__m512i; 4] {
         // SAFETY: the CPU has the instructions, and the caller guarantees the bytes.
         unsafe {

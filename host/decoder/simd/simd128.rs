@@ -17,6 +17,11 @@ impl Simd for Simd128 {
     type Floats = v128;
 
     #[inline(always)]
+    fn apart(work: impl FnOnce()) {
+        call_apart!("simd128", work);
+    }
+
+    #[inline(always)]
     unsafe fn transpose(first: *const u8, stride: usize) -> [v128; 4] {
         // SAFETY: guaranteed by the caller.
         let [a, b, c, d] = [0, 1, 2, 3]
