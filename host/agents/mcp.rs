@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
+use futures_util::future::BoxFuture;
 use rmcp::model::{
     CallToolRequestParams, CallToolResponse, CallToolResult, ContentBlock, Implementation,
     JsonObject, ListToolsResult, PaginatedRequestParams, ProgressNotificationParam,
@@ -93,12 +94,15 @@ impl ToolServer {
         Self { order: Order::current(), cancelled, ..self }
     }
 
-    /// Serves one client on standard input and output, until it leaves.
-    pub async fn serve_stdio(self) -> anyhow::Result<()> {
-        let transport = AsyncRwTransport::new_server(tokio::io::stdin(), tokio::io::stdout());
-        let service = self.serve(transport.with_max_line_length(MESSAGE_BYTES_MAX)).await;
-        service.context("an MCP client must start this command")?.waiting().await?;
-        Ok(())
+    /// Serves one client on standard input and output, until it leaves. Without the box, the
+    /// caller's package would compile the protocol again.
+    pub fn serve_stdio(self) -> BoxFuture<'static, anyhow::Result<()>> {
+        Box::pin(async {
+            let transport = AsyncRwTransport::new_server(tokio::io::stdin(), tokio::io::stdout());
+            let service = self.serve(transport.with_max_line_length(MESSAGE_BYTES_MAX)).await;
+            service.context("an MCP client must start this command")?.waiting().await?;
+            Ok(())
+        })
     }
 
     async fn call(&self, name: &str, arguments: JsonObject) -> anyhow::Result<CallToolResult> {

@@ -12,8 +12,9 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::extract::DefaultBodyLimit;
 use axum::http::header::{CONTENT_TYPE, HOST};
-use axum::http::{Request, Response, StatusCode};
+use axum::http::{Method, Request, Response, StatusCode};
 use axum::middleware::from_fn;
+use futures_util::future::BoxFuture;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -143,27 +144,48 @@ pub fn as_owner(routes: Router) -> Router {
     routes.layer(DefaultBodyLimit::max(OWNERS_BODY_BYTES_MAX)).layer(from_fn(owner_layer))
 }
 
+enum RequestFields {
+    Query(String),
+    Json(Vec<u8>),
+}
+
+/// Builds the request of an operation. `name` replaces the parameter of its path.
+fn request_of(
+    method: Method,
+    pattern: &str,
+    name: Option<&str>,
+    fields: RequestFields,
+) -> Result<Request<Body>, ApiError> {
+    let path = match (name, pattern.split_once('{')) {
+        (Some(name), Some((before, rest))) => {
+            let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
+            format!("{before}{name}{}", rest.split_once('}').map_or("", |(_, after)| after))
+        }
+        _ => pattern.to_owned(),
+    };
+    let request = Request::builder().method(method);
+    let request = match fields {
+        RequestFields::Query(query) => request.uri(format!("{path}?{query}")).body(Body::empty()),
+        RequestFields::Json(body) => {
+            request.uri(path).header(CONTENT_TYPE, JSON).body(Body::from(body))
+        }
+    };
+    request.map_err(invalid)
+}
+
+fn invalid(error: impl std::fmt::Display) -> ApiError {
+    ApiError::Connection(io::Error::other(error.to_string()))
+}
+
 impl NodeClient {
     pub async fn call<O: Operation>(&self, operation: &O) -> Result<O::Answer, ApiError> {
-        let invalid = |error: &dyn std::fmt::Display| {
-            ApiError::Connection(io::Error::other(error.to_string()))
-        };
-        let path = match (operation.name(), O::PATH.split_once('{')) {
-            (Some(name), Some((before, rest))) => {
-                let name = utf8_percent_encode(&name, NON_ALPHANUMERIC);
-                format!("{before}{name}{}", rest.split_once('}').map_or("", |(_, after)| after))
+        let fields = match O::FIELDS {
+            FieldLocation::Query => {
+                RequestFields::Query(query::format(operation).map_err(invalid)?)
             }
-            _ => O::PATH.to_owned(),
+            _ => RequestFields::Json(serde_json::to_vec(operation).map_err(invalid)?),
         };
-        let request = if O::FIELDS == FieldLocation::Query {
-            let query = query::format(operation).map_err(|error| invalid(&error))?;
-            Request::builder().uri(format!("{path}?{query}")).body(Body::empty())
-        } else {
-            let body = serde_json::to_vec(operation).map_err(|error| invalid(&error))?;
-            Request::builder().uri(path).header(CONTENT_TYPE, JSON).body(Body::from(body))
-        };
-        let mut request = request.map_err(|error| invalid(&error))?;
-        *request.method_mut() = O::METHOD;
+        let request = request_of(O::METHOD, O::PATH, operation.name().as_deref(), fields)?;
         self.json(self.send(request).await?).await
     }
 
@@ -182,8 +204,13 @@ impl NodeClient {
         })
     }
 
-    /// Sends a request, and returns its response, which is no error.
-    pub async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, ApiError> {
+    /// Sends a request, and returns its response, which is no error. Without the box, each package
+    /// that calls this would compile an HTTP client.
+    pub fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Body>, ApiError>> {
+        Box::pin(self.exchange(request))
+    }
+
+    async fn exchange(&self, mut request: Request<Body>) -> Result<Response<Body>, ApiError> {
         if !matches!(self, Self::Remote(_)) {
             request.headers_mut().insert(HOST, axum::http::HeaderValue::from_static("localhost"));
         }

@@ -303,6 +303,8 @@ fn settings_digest(engine: &wasmtime::Engine) -> Digest {
 struct SettingsHasher(Vec<u8>);
 
 impl std::hash::Hasher for SettingsHasher {
+    // wasmtime hashes hundreds of fields in one function, which would take seconds to compile.
+    #[inline(never)]
     fn write(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);
     }
