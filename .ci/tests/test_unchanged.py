@@ -43,7 +43,7 @@ class Unchanged(unittest.TestCase):
         return self.shell(f"'{sys.executable}' '{SCRIPT}' {action} {step} passes")
 
     def test_other_files_do_not_count(self) -> None:
-        self.shell("touch host/app/cli.rs host/meter/README.md; sed -i 's/1.0.0/2.0.0/; s/tokio/sled/' Cargo.toml")
+        self.shell("touch host/cli.rs host/meter/README.md; sed -i 's/1.0.0/2.0.0/; s/tokio/sled/' Cargo.toml")
         self.shell("echo '[dev-dependencies]' >>host/meter/Cargo.toml")
         self.assertIn("since the release", self.ask())
 
