@@ -63,7 +63,7 @@ export function withView({ subject, signedOutputs, ...found }, given, checker) {
   const outputs = signedOutputs?.length ? signedOutputs : placed;
   if (!outputs.length && found.output && !differs) outputs.push({ name: '', bytes: found.output });
   const isArchive = (/** @type {Uint8Array} */ bytes) =>
-    found.proof.job.world.output === 'tree' && bytes.length <= ARCHIVE_BYTES_MAX && isSigned(bytes);
+    ['tree', 'changes'].includes(found.proof.job.world.output) && bytes.length <= ARCHIVE_BYTES_MAX && isSigned(bytes);
   const files = [
     ...outputs.map(({ name, bytes }) => ({ name, bytes, role: isArchive(bytes) ? 'archive' : 'output' })),
     ...subject.sources,

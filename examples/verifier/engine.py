@@ -112,7 +112,7 @@ def execute(metered: bytes, job: Job) -> dict[str, Any]:
     # wasmtime refuses an engine whose stack for asynchronous calls is smaller, used or not.
     wasmtime._ffi.wasmtime_config_async_stack_size_set(config.ptr(), NATIVE_STACK_BYTES)
     config.max_wasm_stack = NATIVE_STACK_BYTES
-    if job.output_from == "tree":
+    if job.output_from in ("tree", "changes"):
         raise Unverifiable("the output is a tree of files, which this program does not pack")
     run = WasiRun(job)
     run.store = wasmtime.Store(wasmtime.Engine(config))

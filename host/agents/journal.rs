@@ -259,6 +259,11 @@ impl Journal {
         self.copy_path(digest).symlink_metadata().is_ok_and(|it| it.len() == bytes)
     }
 
+    /// Returns the path of the kept contents, from the session's directory.
+    pub(crate) fn copies() -> String {
+        format!("{}/{FILES}", Self::DIRECTORY)
+    }
+
     /// Returns the path of a kept content, from the session's directory.
     pub(crate) fn place_of(digest: &Digest) -> String {
         format!("{}/{}", Self::DIRECTORY, kept(digest))

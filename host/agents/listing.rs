@@ -13,6 +13,7 @@ use crate::file_rules::{FileRules, from_top, is_ignored_by};
 use compute_base::text::short_list;
 use compute_base::time::unix_ms;
 use compute_view::session::{FILES_BYTES_MAX, FILES_MAX};
+use compute_write_back::GuestView;
 
 /// Most entries of an ignored directory that a step still gets, such as `data/`.
 const IGNORED_ENTRIES_MAX: usize = 1_000;
@@ -169,6 +170,16 @@ impl Lister<'_> {
     }
 }
 
+impl GuestView for FileListing {
+    fn hides(&self, path: &str) -> bool {
+        from_top(path).any(|path| self.surplus.contains(path) || self.unusable.contains_key(path))
+    }
+
+    fn forbids(&self, path: &str) -> Option<String> {
+        self.rules.forbids(path)
+    }
+}
+
 impl FileListing {
     fn bytes(&self) -> u64 {
         self.entries.values().fold(0, |sum, entry| sum.saturating_add(entry.bytes))
@@ -192,16 +203,6 @@ impl FileListing {
                 self.surplus.insert(path);
             }
         }
-    }
-
-    /// Returns whether a path, or a directory above it, is left out.
-    pub fn hides(&self, path: &str) -> bool {
-        from_top(path).any(|path| self.surplus.contains(path) || self.unusable.contains_key(path))
-    }
-
-    /// Returns why the options forbid creating, changing or removing a path.
-    pub fn forbids(&self, path: &str) -> Option<String> {
-        self.rules.forbids(path)
     }
 
     pub fn surplus_note(&self) -> Option<String> {

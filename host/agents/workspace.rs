@@ -1,7 +1,8 @@
 //! `Workspace`: the user's directory of a session. A guest gets a copy of its visible files.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::ops::Deref;
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
@@ -12,22 +13,35 @@ use crate::listing::{FileListing, Lister};
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_base::private_file::open_regular;
-use compute_base::storage::digest_of;
-use compute_view::session::{FILES_BYTES_MAX, StepFile, is_visible_path};
+use compute_view::session::{FILES_BYTES_MAX, StepFile};
+use compute_write_back::TargetDirectory;
+
+#[cfg(test)]
+thread_local! {
+    pub static POINTS_UNTIL_KILL: std::cell::Cell<u64> = const { std::cell::Cell::new(u64::MAX) };
+}
+
+/// Marks a state on disk at which tests interrupt the write-back.
+pub fn kill_point() {
+    #[cfg(test)]
+    if POINTS_UNTIL_KILL.replace(POINTS_UNTIL_KILL.get().wrapping_sub(1)) == 0 {
+        std::panic::resume_unwind(Box::new(()));
+    }
+}
 
 pub struct Workspace {
-    pub directory: PathBuf,
+    target: TargetDirectory,
     pub journal: Journal,
     pub watch: Option<Arc<LeakWatch>>,
-    /// Whether files of a node may be below it. A hosted session is itself in a data directory.
-    pub is_users: bool,
 }
 
 impl Workspace {
     pub fn open(directory: &Path) -> anyhow::Result<Self> {
         let opened = || {
             NodeFiles::default().check_path(directory)?;
-            anyhow::Ok(Self { is_users: true, ..Self::hosted(directory)? })
+            let mut workspace = Self::hosted(directory)?;
+            workspace.target.is_users = true;
+            anyhow::Ok(workspace)
         };
         opened().with_context(|| format!("cannot use `{}` for a session", directory.display()))
     }
@@ -35,11 +49,14 @@ impl Workspace {
     /// Opens a directory that only this session writes to.
     pub fn hosted(directory: &Path) -> anyhow::Result<Self> {
         let journal = Journal::create(directory)?;
-        Ok(Self { directory: directory.to_owned(), journal, watch: None, is_users: false })
-    }
-
-    fn is_of_node(&self, nodes: &NodeFiles, path: &Path) -> bool {
-        self.is_users && (nodes.is_data(path) || nodes.check_path(path).is_err())
+        let target = TargetDirectory {
+            directory: directory.to_owned(),
+            is_users: false,
+            has_hidden_names: false,
+            copies: Some(Journal::copies()),
+            at_kill_point: kill_point,
+        };
+        Ok(Self { target, journal, watch: None })
     }
 
     /// Returns the path by which the user knows the directory.
@@ -84,20 +101,6 @@ impl Workspace {
         Ok(files)
     }
 
-    /// Describes the entry at a path, of whichever kind, unless a link leads there.
-    pub fn metadata(&self, path: &str) -> Option<fs::Metadata> {
-        self.resolve_directory(path).ok()?.metadata().ok()
-    }
-
-    /// Returns the digest of a file or directory, as a head has it.
-    pub fn digest(&self, path: &str) -> Option<Digest> {
-        let target = self.resolve(path).ok()?;
-        if path.ends_with('/') {
-            return target.is_dir().then(|| Digest::of(b""));
-        }
-        digest_of(&mut open_regular(&target).ok()?).ok()
-    }
-
     /// Writes an uploaded file, or creates a directory.
     pub fn write(&self, path: &str, content: &[u8]) -> anyhow::Result<()> {
         let target = self.resolve(path)?;
@@ -109,29 +112,12 @@ impl Workspace {
         ensure!(!target.is_dir(), "a directory or a special file has this name");
         Ok(write_file(&target, content)?)
     }
+}
 
-    /// Returns the place of a path that a guest has chosen.
-    pub fn resolve(&self, path: &str) -> anyhow::Result<PathBuf> {
-        ensure!(
-            is_visible_path(path),
-            "each name must have 1 to 255 bytes, and not begin with a dot; rename or skip it"
-        );
-        let nodes = NodeFiles::default();
-        let mut target = self.directory.clone();
-        for name in path.split_terminator('/') {
-            target.push(name);
-            let remedy = "use another name";
-            ensure!(
-                !target.is_symlink(),
-                "`{name}` is a link, and links are not followed; {remedy}"
-            );
-            ensure!(!self.is_of_node(&nodes, &target), "`{name}` belongs to a node; {remedy}");
-        }
-        Ok(target)
-    }
+impl Deref for Workspace {
+    type Target = TargetDirectory;
 
-    /// Does the same, and accepts the empty path of the top directory.
-    pub fn resolve_directory(&self, path: &str) -> anyhow::Result<PathBuf> {
-        if path.is_empty() { Ok(self.directory.clone()) } else { self.resolve(path) }
+    fn deref(&self) -> &TargetDirectory {
+        &self.target
     }
 }

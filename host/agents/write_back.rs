@@ -1,18 +1,9 @@
-//! The write-back: changes of the user's directory as one transaction.
-//!
-//! 1. A `WritePlan` lists the changes, with their modes.
-//! 2. `prepare` checks all of them, and stages each new content on its file system.
-//! 3. The caller commits; a step does so by its proof.
-//! 4. `complete` renames and removes. After a kill, `recover` repeats that, or discards the plan.
+//! The write-back of a session: each step and each restore is a transaction of
+//! `compute_write_back`. A step commits by its proof. After a kill, `recover` completes the
+//! recorded plan, or discards it.
 
-mod access;
 mod plan;
-mod modes;
-mod open_files;
-mod refusal;
-mod check;
 mod unkept;
-mod apply;
 mod restore;
 #[cfg(test)]
 mod tests;
@@ -21,20 +12,17 @@ use std::fs;
 
 use anyhow::Context as _;
 
-use self::access::FileAccess;
-use self::apply::kill_point;
-use self::plan::{NewContents, PlanPurpose, WritePlan};
-pub use self::refusal::WriteRefusal;
-use self::refusal::first_of;
+use self::plan::{PlanPurpose, RecordedPlan, contents_of, former_copy};
 pub use self::restore::{RestoreReport, RestoredFile, restore_files};
 use crate::journal::{CHANGES, Journal};
 use crate::listing::FileListing;
-use crate::workspace::Workspace;
+use crate::workspace::{Workspace, kill_point};
 use compute_base::private_file::sync_directory_of;
 use compute_base::program;
 use compute_base::storage::if_exists;
 use compute_base::text::shell_word;
 use compute_view::session::{StepHead, StepOutput};
+use compute_write_back::{FileAccess, NewContents, WritePlan, WriteRefusal, first_of};
 
 const OTHERS_READ: u32 = 0o004;
 
@@ -53,13 +41,13 @@ impl Workspace {
         step: &ProposedStep<'_>,
         commit: impl FnOnce() -> std::io::Result<()>,
     ) -> anyhow::Result<Result<Vec<String>, WriteRefusal>> {
-        let contents = NewContents::of(step.output);
-        let mut plan = WritePlan::of_step(step.number, step.head, step.output);
+        let contents = contents_of(step.output);
+        let mut plan = RecordedPlan::of_step(step.number, step.head, step.output);
         self.choose_modes(&mut plan, &step.head.files, &contents);
         let mut notes = unkept::notes_on_unkept(step.output);
         notes.extend(self.spare_directories(&mut plan, step.listing));
         let prepared = match unkept::check_unkept(&plan, step.head, step.output) {
-            Ok(()) => self.prepare(&mut plan, step.listing, &contents),
+            Ok(()) => self.prepare_recorded(&mut plan, step.listing, &contents),
             Err(refusal) => Err(refusal.with(self.check(&plan, step.listing).err())),
         };
         if let Err(refusal) = prepared {
@@ -83,27 +71,32 @@ impl Workspace {
         Ok(Ok(notes))
     }
 
-    fn prepare(
+    fn prepare_recorded(
         &self,
-        plan: &mut WritePlan,
+        plan: &mut RecordedPlan,
         listing: &FileListing,
         contents: &NewContents<'_>,
     ) -> Result<(), WriteRefusal> {
-        self.drop_refused_touches(plan, listing);
-        if plan.changes.is_empty() {
-            return Ok(());
-        }
-        self.check(plan, listing)?;
-        // Staging takes time, in which another program can open or change a file.
-        let staged = self.stage_all(plan, contents).and_then(|()| self.check(plan, listing));
-        staged.inspect_err(|_| self.discard(plan))
+        let (purpose, pending) = (plan.purpose, self.journal.pending_path());
+        let record = |plan: &WritePlan| {
+            Journal::write_record(&pending, &RecordedPlan { purpose, plan: plan.clone() })
+                .map_err(|error| WriteRefusal::of_error(Journal::DIRECTORY, &error))
+        };
+        let prepared = self.prepare(plan, listing, contents, &record);
+        prepared.inspect_err(|_| drop(fs::remove_file(&pending)))
+    }
+
+    /// Removes a plan that is not committed.
+    fn discard(&self, plan: &WritePlan) {
+        self.unstage(plan);
+        let _ = fs::remove_file(self.journal.pending_path());
     }
 
     /// Applies a committed plan, and leaves in it the changes that are made now. Returns a note on
     /// each that is no longer possible.
     fn complete(
         &self,
-        plan: &mut WritePlan,
+        plan: &mut RecordedPlan,
         contents: &NewContents<'_>,
     ) -> anyhow::Result<Vec<String>> {
         let journal = &self.journal;
@@ -119,7 +112,7 @@ impl Workspace {
     }
 
     /// Marks a plan as applied. That of a step stays, because it has the former modes.
-    fn retire(&self, plan: &WritePlan) -> std::io::Result<()> {
+    fn retire(&self, plan: &RecordedPlan) -> std::io::Result<()> {
         let pending = self.journal.pending_path();
         let retired = match plan.purpose {
             PlanPurpose::Step(number) => {
@@ -147,7 +140,7 @@ impl Workspace {
         last: u64,
         interrupted: Option<(&StepHead, &StepOutput<'_>)>,
     ) -> anyhow::Result<Vec<String>> {
-        let mut pending: Option<WritePlan> = Journal::read_record(&self.journal.pending_path())?;
+        let mut pending: Option<RecordedPlan> = Journal::read_record(&self.journal.pending_path())?;
         let committed = [PlanPurpose::Step(last), PlanPurpose::Restore { after_step: last }];
         if let Some(plan) = pending.take_if(|plan| !committed.contains(&plan.purpose)) {
             self.discard(&plan);
@@ -159,11 +152,11 @@ impl Workspace {
             }
             return self.complete(&mut plan, &NewContents::default());
         };
-        let contents = NewContents::of(output);
+        let contents = contents_of(output);
         let recorded = pending.or(Journal::read_record(&self.journal.path(last, CHANGES))?);
         // Earlier releases wrote no plan.
         let mut plan = recorded.unwrap_or_else(|| {
-            let mut plan = WritePlan::of_step(last, head, output);
+            let mut plan = RecordedPlan::of_step(last, head, output);
             self.choose_modes(&mut plan, &head.files, &contents);
             plan
         });
@@ -205,7 +198,7 @@ impl Workspace {
             notes.push(format!("the user can undo this with `{command} --step {number}`"));
         }
         for (path, change) in plan.changed_files() {
-            let copy = change.former_copy().filter(|_| formers == 1);
+            let copy = former_copy(change).filter(|_| formers == 1);
             let copy = copy.map(|it| format!("; the user has a copy in `{it}`"));
             let copy = copy.unwrap_or_default();
             notes.push(match (change.before, change.after.map(|it| contents.bytes(&it))) {

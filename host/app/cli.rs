@@ -3,6 +3,7 @@
 mod nodejs;
 mod help;
 mod suggestion;
+mod habits;
 mod url_paths;
 mod detached;
 mod called;
@@ -36,7 +37,7 @@ use compute_base::text::printable;
 use compute_cluster::command_line::{self as cluster, ClusterCommand};
 use compute_commands::account::{self, ACCOUNT_EXAMPLES, MarketCommand};
 use compute_commands::deferred::Deferred;
-use compute_commands::{SliceCommand, WithJson};
+use compute_commands::{EXEC_EXAMPLES, ExecArgs, SliceCommand, WithJson};
 use compute_courier::command_line::{self as courier, CourierCommand, CourierNode};
 use compute_files::NewFiles;
 use compute_interface::client::BlockingClient;
@@ -82,6 +83,9 @@ struct Cli {
 enum NodeCommand {
     #[command(flatten)]
     Short(ComputeCommand),
+    /// Run a program as a deterministic tool; its random bytes are no secret
+    #[command(after_help = EXEC_EXAMPLES)]
+    Exec(Deferred<Box<ExecArgs>>),
     /// The prefix that these commands had in earlier releases; they also work without it
     #[command(subcommand, hide = true, after_help = "Example:\n  node run --help")]
     Compute(Deferred<ComputeCommand>),
@@ -207,9 +211,12 @@ pub fn main() -> ExitCode {
     let data_dir = DataDir::new(data_dir);
     if let Err(error) = prepare_data_dir(&command, &data_dir) {
         print_error("error", &error);
-        return ExitStatus::Error.into();
+        return called::error_code().into();
     }
     let end = match command {
+        NodeCommand::Exec(Deferred(args)) => {
+            return compute_commands::exec(&args, &connect::session(&data_dir)).into();
+        }
         NodeCommand::Short(command) | NodeCommand::Compute(Deferred(command)) => {
             compute(command, &detached, &data_dir)
         }
@@ -240,15 +247,18 @@ pub fn main() -> ExitCode {
         NodeCommand::Completions { shell } => completions(shell),
         NodeCommand::Man { directory } => man_pages(&directory, &data_dir),
     };
-    match end {
-        Ok(end) => end.into(),
-        Err(error) if is_broken_pipe(&error) => ExitStatus::Done.into(),
-        Err(error) => {
-            print_error("error", &format_args!("{error:#}"));
-            detached.iter().for_each(DetachedValue::print_hint);
-            ExitStatus::Error.into()
+    let end = end.unwrap_or_else(|error| {
+        if is_broken_pipe(&error) {
+            return ExitStatus::Done;
         }
+        print_error("error", &format_args!("{error:#}"));
+        detached.iter().for_each(DetachedValue::print_hint);
+        ExitStatus::Error
+    });
+    if end == ExitStatus::Error {
+        habits::after_failure(called::command);
     }
+    end.into()
 }
 
 fn compute(

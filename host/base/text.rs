@@ -24,6 +24,21 @@ pub fn shell_word(word: impl AsRef<OsStr>) -> String {
     format!("$'{}'", word.as_encoded_bytes().escape_ascii())
 }
 
+/// Joins words to a command line for a shell.
+#[doc(hidden)]
+pub fn shell_line(words: impl IntoIterator<Item: AsRef<OsStr>>) -> String {
+    Vec::from_iter(words.into_iter().map(shell_word)).join(" ")
+}
+
+/// Returns the one of `words` that a user has most likely meant by `typed`, if any is near.
+#[doc(hidden)]
+pub fn nearest_word<'a>(typed: &str, words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    /// A word may have one typo for this many letters.
+    const LETTERS_PER_TYPO: usize = 3;
+    let typos = |word: &&str| strsim::damerau_levenshtein(typed, word);
+    words.min_by_key(typos).filter(|word| typos(word) <= typed.len() / LETTERS_PER_TYPO)
+}
+
 /// Lists the first of `total` items, and counts the others: `a, b and 3 more`.
 #[doc(hidden)]
 pub fn short_list(first: impl IntoIterator<Item: Display>, total: usize) -> String {

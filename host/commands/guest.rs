@@ -1,6 +1,6 @@
 //! Guests that the command line names: a stored module, or a file.
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
@@ -10,9 +10,10 @@ use compute_agents::known::KnownProgram;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::node_files::{NodeFiles, read_up_to};
+use compute_base::text::{nearest_word, shell_line};
 use compute_files::Spool;
 use compute_files::job_inputs::JobInputArgs;
-use compute_jobs::job::{BuiltInModule, built_in_named};
+use compute_jobs::job::{BUILT_IN, BuiltInModule, built_in_named};
 use compute_jobs::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
 use compute_remote::modules::ShowModule;
 use compute_remote::{Session, SliceConfig};
@@ -33,6 +34,15 @@ pub enum NamedModule {
     File(Vec<u8>),
 }
 
+impl From<NamedModule> for GuestSource {
+    fn from(module: NamedModule) -> Self {
+        match module {
+            NamedModule::Stored(digest) => Self::Stored(digest),
+            NamedModule::File(bytes) => Self::Module(Binary(bytes)),
+        }
+    }
+}
+
 /// Finds `module`. A module that the owner has named takes precedence over a file of that name.
 pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModule> {
     let (key, file) =
@@ -44,7 +54,8 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
                 Some(known) => format!("`node module get {}` fetches it", known.name),
                 None => {
                     let directory = stored.directory().display();
-                    format!("`node module list` shows what `{directory}` has")
+                    let guess = corrected_command(&key, stored);
+                    format!("`node module list` shows what `{directory}` has{guess}")
                 }
             };
             bail!("there is neither a stored module nor a file `{key}`; {remedy}")
@@ -136,6 +147,25 @@ pub fn no_module(key: &ModuleKey, stored: &StoredModules) -> anyhow::Error {
         "no module `{key}` is stored in `{directory}`; `node module list` shows the stored \
         modules"
     )
+}
+
+/// Returns the end of a message with this command, if a module has nearly the name `key`.
+pub fn corrected_command(key: &ModuleKey, stored: &StoredModules) -> String {
+    let typed = key.to_string();
+    // A name that a token has set must not attract the owner's files.
+    let owned = stored.names_by_owner();
+    let file = ["wasm", "wat"].map(|extension| format!("{typed}.{extension}"));
+    let file = file.iter().map(String::as_str).find(|file| Path::new(file).is_file());
+    let names =
+        owned.iter().map(ModuleName::as_str).chain(BUILT_IN.iter().map(|module| module.name));
+    let meant = file.or_else(|| nearest_word(&typed, names)).filter(|meant| *meant != typed);
+    let mut words = Vec::from_iter(std::env::args_os().skip(1));
+    let is_typed = |word: &OsString| *word == *typed || *word == *format!("--module={typed}");
+    let Some((meant, at)) = meant.zip(words.iter().position(is_typed)) else {
+        return String::new();
+    };
+    words[at] = if words[at] == *typed { meant.into() } else { format!("--module={meant}").into() };
+    format!("; for `{meant}`, use `node {}`", shell_line(words))
 }
 
 /// Opens the reader for the modules of a data directory.

@@ -23,7 +23,9 @@ mod proof_args;
 mod proof;
 mod runs;
 mod step;
+mod result_files;
 mod run;
+mod exec;
 mod matrix;
 mod verify;
 mod compare;
@@ -42,11 +44,12 @@ pub use compute_verifier::{SEARCH_COMMAND, nodejs, serve_search};
 
 use self::compare::CompareArgs;
 use self::deferred::Deferred;
+pub use self::exec::{EXEC_ERROR, EXEC_EXAMPLES, ExecArgs, exec};
 use self::mcp::{MCP_EXAMPLES, McpArgs};
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
 use self::place::Placed;
 use self::proof::{PROOF_EXAMPLES, ProofCommand};
-use self::run::RunArgs;
+use self::run::RunCommand;
 use self::runs::{CancelArgs, LIST_EXAMPLES, ListArgs, LogsArgs};
 use self::runtime::{RUNTIME_EXAMPLES, RuntimeCommand};
 use self::session::{SESSION_EXAMPLES, SessionCommand};
@@ -57,7 +60,7 @@ use self::verify::{
 #[derive(Subcommand)]
 pub enum SliceCommand {
     /// Run a module or a script on each file, and print its proof hash
-    Run(Deferred<Box<Placed<RunArgs>>>),
+    Run(Deferred<Box<RunCommand>>),
     /// List the tasks, and the runs that have ended
     #[command(after_help = LIST_EXAMPLES)]
     List(Deferred<Placed<ListArgs, OnRemote>>),
@@ -122,7 +125,7 @@ pub struct WithJson<C: Subcommand> {
 /// Executes a command.
 pub fn main(command: SliceCommand, session: Session) -> anyhow::Result<ExitStatus> {
     match command {
-        SliceCommand::Run(Deferred(args)) => args.execute(session, run::run),
+        SliceCommand::Run(Deferred(command)) => command.args.execute(session, run::run),
         SliceCommand::List(Deferred(args)) => args.execute(session, runs::list),
         SliceCommand::Logs(Deferred(args)) => args.execute(session, runs::logs),
         SliceCommand::Cancel(Deferred(args)) => args.execute(session, runs::cancel),

@@ -15,7 +15,9 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use self::check::{CHECK_EXAMPLES, CheckArgs};
+pub use self::disclosure::{Disclosure, EnvironmentArgs};
 use self::member::{MEMBER_EXAMPLES, MemberProofArgs};
+pub use self::pack::write_pack;
 use self::pack::{PACK_EXAMPLES, PackArgs};
 use self::page::{PAGE_EXAMPLES, PageArgs};
 use self::read::{ReadResult, SignedResult, read_each, report};

@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
 
 use crate::{guest, print_error};
-use compute_files::Spool;
 use compute_files::inputs::InputFilter;
 use compute_files::job_inputs::JobInputArgs;
+use compute_files::project::GuestDirectory;
+use compute_files::{Spool, TreeFilter};
 use compute_remote::Session;
 use compute_sandbox::OutputSource;
 use compute_verifier::{GivenParts, HeldFiles, JobParts};
@@ -38,6 +40,10 @@ pub struct ProofArgs {
     pub outputs: Vec<PathBuf>,
     #[command(flatten)]
     pub filter: InputFilter,
+    /// A directory that `node exec` had for the proof, as it was then; may be repeated
+    #[arg(long = "dir", value_name = "HOST[::GUEST]", conflicts_with = "root")]
+    #[arg(value_parser = OsStringValueParser::new().try_map(GuestDirectory::parse))]
+    pub directories: Vec<GuestDirectory>,
     /// The required signer: a public key, the name of a trusted key, or `self` for this node
     #[arg(long, alias = "signer", value_name = "KEY|NAME")]
     pub key: Option<String>,
@@ -62,6 +68,7 @@ impl ProofArgs {
         let mut inputs = self.job.inputs.clone();
         let source = self.outputs.iter().find_map(|output| source_in(output));
         inputs.world.output = inputs.world.output.take().or(source);
+        inputs.tree_filter = Some(TreeFilter::of_inputs(&self.filter, None));
         inputs
     }
 
@@ -72,6 +79,7 @@ impl ProofArgs {
             modules: modules.collect::<Result<_, _>>()?,
             module_names: self.job.modules.iter().map(PathBuf::from).collect(),
             inputs: self.job_inputs(),
+            directories: self.directories.clone(),
             script: self.python.clone(),
             model: self.model.clone(),
             is_for_bill: self.is_for_bill,
@@ -87,8 +95,11 @@ impl ProofArgs {
         session: &Session,
         spool: &mut Spool,
     ) -> anyhow::Result<HeldFiles> {
+        let mut filter = self.filter.clone();
+        let directories = self.directories.iter().map(|directory| directory.host.as_path());
+        filter.add_trees(directories.chain(self.job.inputs.root()));
         ensure!(
-            !self.filter.is_given() || paths.len() > 2 || paths[1..].iter().any(|it| it.is_dir()),
+            !filter.needs_inputs() || paths.len() > 2 || paths[1..].iter().any(|it| it.is_dir()),
             "--hidden and --exclude select among inputs; name their directory after the results"
         );
         let (sources, outputs): (Vec<_>, Vec<_>) =
@@ -102,7 +113,7 @@ impl ProofArgs {
         Ok(HeldFiles {
             proof,
             inputs: spool.files(&paths[1..])?,
-            filter: self.filter.clone(),
+            filter,
             outputs: spool.files(&outputs)?,
         })
     }

@@ -3,7 +3,6 @@
 mod lines;
 mod output;
 mod first_path;
-mod result_files;
 mod backtraces;
 mod reporter;
 mod split;
@@ -13,15 +12,16 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::{Arg, Args};
 
 use self::backtraces::BacktraceScope;
 use self::output::{OutputPrinter, PREVIEW_BYTES_MAX};
 use self::reporter::RunReporter;
-use self::result_files::ResultFiles;
 use self::split::SplitArgs;
-use super::guest::{self, NamedModule};
+use super::guest;
+use super::place::Placed;
+use super::result_files::{ResultFiles, result_places};
 use super::step::{self, JobStep};
 use super::{ExitStatus, print_error, runtime};
 use compute_agents::known::{PYTHON, QUICKJS};
@@ -30,17 +30,53 @@ use compute_base::binary::Binary;
 use compute_files::earlier_results::skip_results;
 use compute_files::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
 use compute_files::job_inputs::JobInputArgs;
-use compute_files::result_names::ResultPlaces;
-use compute_files::{FileLists, NewFiles, Spool};
+use compute_files::output_directory::make_output_directory;
+use compute_files::{FileLists, NewFiles, Spool, TreeFilter};
 use compute_jobs::job::{SliceId, USER_NAMES, built_in_named};
 use compute_jobs::modules::ModuleName;
-use compute_layout::ResultLayout;
 use compute_remote::{BatchArgs, Session, batch_files};
 use compute_runner::batch::{BatchFile, BatchRequest, GuestSource};
 use compute_sandbox::{OutputSource, WorldSettings};
 
+/// The options that `-h` shows.
+const USUAL_OPTIONS: [&str; 13] = [
+    "paths",
+    "module",
+    "args",
+    "assets",
+    "root",
+    "environment",
+    "exclude",
+    "out",
+    "jobs",
+    "json",
+    "gas",
+    "memory_bytes",
+    "timeout_ms",
+];
+
+// `-h` shows few options, and `--help` all.
 #[derive(Args)]
-#[command(after_help = RUN_EXAMPLES)]
+#[command(mut_args = with_short_forms)]
+#[command(after_help = FIRST_RUN_EXAMPLES, after_long_help = RUN_EXAMPLES)]
+pub struct RunCommand {
+    #[command(flatten)]
+    pub args: Placed<RunArgs>,
+}
+
+fn with_short_forms(arg: Arg) -> Arg {
+    let id = arg.get_id().as_str();
+    let short = match id {
+        "out" => Some('o'),
+        "environment" => Some('e'),
+        "jobs" => Some('j'),
+        _ => None,
+    };
+    let is_usual = USUAL_OPTIONS.contains(&id);
+    arg.short(short).hide_short_help(!is_usual)
+}
+
+#[derive(Args)]
 pub struct RunArgs {
     /// The program (.wasm, .wat, .py, .js or a stored module), unless an option names it. Then
     /// slices (`-` is standard input), or directories: all files below them whose names end in
@@ -100,6 +136,13 @@ pub struct RunArgs {
 /// `tar` stops at the end of the first archive.
 const ONE_TREE: &str = "`--out -` prints the tree of only one run, as a tar archive; use --out DIR";
 
+const FIRST_RUN_EXAMPLES: &str = "\
+Examples:
+  node run guest.wasm data.txt -o -
+  node run guest.wasm data/ -o results
+
+`--help` shows all options. To use a program as a tool, with its own arguments, see `node exec`.";
+
 const RUN_EXAMPLES: &str = "\
 Examples:
   node run guest.wasm data.txt --out -
@@ -149,7 +192,7 @@ impl RunArgs {
     }
 
     fn asks_for_tree(&self) -> bool {
-        self.inputs.world.output == Some(OutputSource::Tree)
+        self.inputs.world.output.as_ref().is_some_and(OutputSource::is_tree)
     }
 
     fn python_step(
@@ -187,12 +230,22 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         "--invoke needs a component; name it first, or by --module"
     );
     args.choose_printer()?;
+    if let Some(out) = args.out.as_ref().filter(|_| args.inputs.root().is_some()) {
+        // The tree may have this directory, and must be the same before and after the run.
+        make_output_directory(out)?;
+    }
+    args.filter.add_trees(args.inputs.root());
+    args.inputs.tree_filter = Some(TreeFilter::of_inputs(&args.filter, args.out.as_deref()));
     let step = args.step(session)?;
     let named = args.lists.named(&args.paths)?;
     let program = step.script.clone().or_else(|| step.module.clone().map(PathBuf::from));
     if let Some(program) = program.filter(|_| named.is_empty()) {
         ensure!(!args.split.is_given(), "--split and --reduce need an input file");
-        ensure!(!args.filter.is_given(), "--hidden and --exclude need inputs; name a directory");
+        ensure!(
+            !args.filter.needs_inputs(),
+            "--hidden and --exclude need inputs; name a directory"
+        );
+        args.filter.select(&[], WantedFiles::All)?;
         let mut spool = Spool::default();
         let slice = BatchFile::new(program.clone(), Some(spool.empty()?));
         return run_slices(&args, step, &[InputFile::named(&program)], vec![slice], spool, session);
@@ -232,13 +285,13 @@ fn run_slices(
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
     ensure!(args.runtime.is_none() || args.python.is_some(), "--runtime needs --python");
-    let places = args.out.as_deref().map(|out| result_places(out, files)).transpose()?;
     let mut request = BatchRequest { files: slices, ..request(args, &step, session)? };
     if let Some(function) = &args.invoke {
         guest::link(&mut request, session)?;
         guest::check_invocable(&request, function, session)?;
     }
-    let result_files = places.map(|places| ResultFiles::new(args, &step, places, files, session));
+    let result_files = args.out.as_ref().map(|out| result_files(out, args, &step, files, session));
+    let result_files = result_files.transpose()?;
     // An earlier output counts only by a proof of this node.
     if let Some(results) = &result_files
         && session.remote.is_none()
@@ -260,10 +313,7 @@ fn guest(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<Gu
     let Some(module) = &step.module else {
         return Ok(args.workload.clone().map_or(GuestSource::FromFileName, GuestSource::Named));
     };
-    Ok(match guest::find_anywhere(module, session)? {
-        NamedModule::Stored(digest) => GuestSource::Stored(digest),
-        NamedModule::File(bytes) => GuestSource::Module(Binary(bytes)),
-    })
+    guest::find_anywhere(module, session).map(GuestSource::from)
 }
 
 /// Returns the name of a workload as a value of `--workload`.
@@ -274,7 +324,7 @@ fn with_alias(name: &'static str) -> PossibleValue {
 /// Returns the request for a step, without files.
 fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<BatchRequest> {
     let inputs = &step.inputs;
-    let mut assets = compute_remote::assets(inputs.assets())?;
+    let mut assets = compute_remote::assets(inputs.assets(), inputs.tree_filter.as_ref())?;
     let mut limits = inputs.limits;
     if let Some(runtime) = &step.runtime {
         assets.push(Runtimes::in_state(&session.state).root_source(runtime));
@@ -304,8 +354,20 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
     })
 }
 
-fn result_places(out: &Path, files: &[InputFile]) -> anyhow::Result<ResultPlaces> {
-    ResultPlaces::prepare(out, files, |stem| vec![ResultLayout::named(stem).proof()])
+fn result_files(
+    out: &Path,
+    args: &RunArgs,
+    step: &JobStep,
+    slices: &[InputFile],
+    session: &Session,
+) -> anyhow::Result<ResultFiles> {
+    let time_s = args.inputs.world.or(WorldSettings::default()).time_unix_ms / 1_000;
+    let new_files = new_files(slices, [step], session).with_time(time_s);
+    let mut files = ResultFiles::new(out, slices, new_files, session)?;
+    if args.workload.as_deref().and_then(built_in_named).is_some() {
+        files.workload_args = args.inputs.joined();
+    }
+    Ok(files)
 }
 
 /// Returns the writer of results, which replaces nothing that the steps read.

@@ -87,7 +87,7 @@ pub fn runtime_for(
     let runtimes = Runtimes::in_state(&session.state);
     Ok(match named {
         Some(name) => Some(runtimes.find(name)?),
-        None if inputs.has_root() || suits_plain_python(script, session)? => None,
+        None if inputs.root().is_some() || suits_plain_python(script, session)? => None,
         None => runtimes.get(&python_data::NAME.parse()?)?,
     })
 }

@@ -97,7 +97,7 @@ pub(crate) fn has_result_extension(path: &Path) -> bool {
 }
 
 /// Returns whether `path` is a proof, or was written with the proof beside it.
-fn is_result(path: &Path) -> bool {
+pub(crate) fn is_result(path: &Path) -> bool {
     let bytes = |path: &Path| path.metadata().ok().map(|metadata| metadata.len());
     // A converter's output has a second name, with the extension of its format.
     let is_second_name = || {

@@ -15,6 +15,7 @@ use compute_interface::terminal::print_error;
 use compute_sandbox::{DEFAULT_INPUT_NAME, is_file_name};
 
 use crate::left_out::{LeftOut, first_of};
+use crate::listing::list;
 
 /// Extensions of the audio files in a directory, for `convert` and for speech recognition.
 pub const AUDIO_EXTENSIONS: &[&str] = &[
@@ -46,6 +47,9 @@ pub struct InputFilter {
     /// Leave out the inputs that match, in the syntax of .gitignore; may be repeated
     #[arg(long, value_name = "PATTERN")]
     exclude: Vec<String>,
+    /// The directories of the guest, to which the patterns apply too.
+    #[arg(skip)]
+    trees: Vec<PathBuf>,
     #[arg(skip)]
     excludes_only_unreadable: bool,
 }
@@ -117,8 +121,18 @@ impl InputFile {
 }
 
 impl InputFilter {
-    pub const fn is_given(&self) -> bool {
-        self.hidden || !self.exclude.is_empty()
+    /// Returns whether an option is given that has no use without inputs.
+    pub const fn needs_inputs(&self) -> bool {
+        self.hidden || !self.exclude.is_empty() && self.trees.is_empty()
+    }
+
+    pub(crate) fn patterns(&self) -> &[String] {
+        &self.exclude
+    }
+
+    /// Notes the directories of the guest, so that a pattern which matches there gets no warning.
+    pub fn add_trees<'a>(&mut self, trees: impl IntoIterator<Item = &'a Path>) {
+        self.trees.extend(trees.into_iter().filter(|it| it.is_dir()).map(Path::to_owned));
     }
 
     #[must_use]
@@ -164,6 +178,12 @@ impl InputFilter {
         }
         if walk.list.files.is_empty() && !named.is_empty() {
             bail!(NoInputs("--exclude leaves no input; change its patterns".to_owned()));
+        }
+        for tree in self.trees.iter().filter(|_| walk.patterns.warnings().next().is_some()) {
+            let mut excludes =
+                |path: &Path, is_directory| walk.patterns.excludes(path, is_directory);
+            // The code that reads the tree reports an error.
+            drop(list(tree, &mut excludes, &mut LeftOut::default()));
         }
         let subject = match named {
             [only] => format!("`{}`", only.display()),

@@ -13,6 +13,7 @@ use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
 use crate::assets::open_asset;
 use crate::spool::Spool;
 use crate::tree;
+use crate::tree_filter::TreeFilter;
 
 /// Arguments of a guest.
 #[derive(Args, Clone, Default)]
@@ -32,17 +33,23 @@ pub struct JobInputArgs {
     root: Option<PathBuf>,
     #[command(flatten)]
     pub world: Box<WorldChoice>,
+    /// The entries that are left out of the root, for the commands that make or check a proof.
+    #[arg(skip)]
+    pub tree_filter: Option<TreeFilter>,
 }
 
 impl JobInputArgs {
     /// Adds a script as an asset, and its path as an argument of the interpreter, behind `options`.
     pub fn add_script(&mut self, script: &Path, options: &[&str]) {
-        let name = script.file_name().and_then(OsStr::to_str).filter(|name| is_asset_name(name));
-        let name = name.unwrap_or("script").to_owned();
-        let script_path = format!("/assets/{name}");
+        let script_path = format!("/assets/{}", script_name(script));
         let first = options.iter().copied().chain([&*script_path]).map(OsString::from);
         self.args.splice(..0, first);
-        self.assets.push((name, script.to_owned()));
+        self.assets.push((script_name(script).to_owned(), script.to_owned()));
+    }
+
+    /// Returns whether an argument names an asset, as that of [`Self::add_script`] does.
+    pub fn has_script(&self) -> bool {
+        self.assets.iter().any(|(name, _)| self.args.contains(&format!("/assets/{name}").into()))
     }
 
     /// Adds the script of a runtime.
@@ -60,8 +67,8 @@ impl JobInputArgs {
         self.args.insert(0, arg.into());
     }
 
-    pub const fn has_root(&self) -> bool {
-        self.root.is_some()
+    pub fn root(&self) -> Option<&Path> {
+        self.root.as_deref()
     }
 
     /// Returns the arguments as the guest reads them.
@@ -88,7 +95,7 @@ impl JobInputArgs {
 
     /// Returns the given options with their values, except for the seed and the time.
     pub fn options(&self) -> Vec<(&'static str, OsString)> {
-        let Self { args, assets, limits, root, world } = self;
+        let Self { args, assets, limits, root, world, tree_filter: _ } = self;
         let mut options: Vec<_> = args.iter().map(|arg| ("--arg", arg.clone())).collect();
         for (name, path) in assets {
             options.push(("--asset", format!("{name}={}", path.display()).into()));
@@ -113,7 +120,7 @@ impl JobInputArgs {
     /// Reads the assets, and returns the settings of a job.
     pub fn settings(&self, default: Limits) -> anyhow::Result<RunSettings> {
         let assets = self.assets().map(|(name, path)| match name {
-            ROOT_TREE => Ok(Asset::new(tree::read(path, None)?.into_bytes())),
+            ROOT_TREE => Ok(Asset::new(tree::read(path, self.tree_filter.as_ref())?.into_bytes())),
             _ => open_asset(name, path),
         });
         let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
@@ -124,6 +131,12 @@ impl JobInputArgs {
             world: WorldSettings { asset_names, ..self.world.or(WorldSettings::default()) }.into(),
         })
     }
+}
+
+/// Returns the name of a script as an asset.
+pub fn script_name(script: &Path) -> &str {
+    let name = script.file_name().and_then(OsStr::to_str);
+    name.filter(|name| is_asset_name(name)).unwrap_or("script")
 }
 
 /// Parses `NAME=FILE`.

@@ -20,6 +20,8 @@ pub struct LeftOut {
     pub others: Vec<String>,
     /// Files and directories whose names begin with a dot.
     pub hidden: Vec<String>,
+    /// Entries whose names are not UTF-8.
+    pub unnamed: Vec<String>,
     pub directory_links: Vec<String>,
     pub excluded: Vec<String>,
 }
@@ -37,6 +39,7 @@ impl LeftOut {
             (&self.special, "a job has only files, directories and links"),
             (&self.others, "they have other extensions; name them to include them"),
             (&self.hidden, "hidden files and directories need --hidden"),
+            (&self.unnamed, "a guest has only names in UTF-8"),
             (&self.directory_links, "a link to a directory is followed only if it is named"),
             (&self.excluded, "a pattern of --exclude matches"),
         ] {

@@ -10,6 +10,8 @@ pub mod left_out;
 pub mod privacy;
 pub mod output_directory;
 pub mod assets;
+/// The entries of a tree on disk.
+mod listing;
 pub mod inputs;
 pub mod earlier_results;
 pub mod result_names;
@@ -17,8 +19,10 @@ pub mod result_names;
 mod lists;
 /// Copies of inputs from pipes.
 mod spool;
+mod tree_filter;
 /// Directories as archives.
 pub mod tree;
+pub mod project;
 /// Options of a job.
 pub mod job_inputs;
 /// Files that a command creates.
@@ -27,9 +31,12 @@ mod new_files;
 mod progress;
 mod summary;
 
+pub use self::listing::PackedDirectory;
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
 pub use self::new_files::{ExistingFile, NewContent, NewFiles};
+pub use self::output_directory::TEMPORARY;
 pub use self::progress::{BatchProgress, WorkBar};
 pub use self::spool::Spool;
 pub use self::summary::{FileEnd, FilesSummary};
+pub use self::tree_filter::TreeFilter;

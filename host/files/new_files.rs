@@ -19,10 +19,8 @@ use tempfile::{NamedTempFile, TempDir};
 
 use super::tree::{self, UNSET_S};
 use crate::made_files::MadeFiles;
+use crate::output_directory::TEMPORARY;
 use crate::used_files::{UsedFiles, directory_of};
-
-/// Beginning of the temporary names beside new files.
-const TEMPORARY: &str = ".node-";
 
 /// A regular file at the path of a new one.
 pub struct ExistingFile<'a> {
@@ -307,7 +305,10 @@ impl NewFiles {
 
     fn digest_at(&self, path: &Path, there: &Metadata) -> io::Result<Digest> {
         if there.is_dir() {
-            tree::digest_of_output(vec![(Vec::new(), path.to_owned())], self.time_s, |_| false)
+            // An earlier job may have had another time, as each one with `--time now` has.
+            let beside = proof_at(&path.with_extension("proof"));
+            let time_s = beside.map_or(self.time_s, |it| it.job().world.time_unix_ms / 1_000);
+            tree::digest_of_output(vec![(Vec::new(), path.to_owned())], time_s, |_| false)
         } else {
             digest_of(&mut File::open(path)?)
         }
@@ -375,9 +376,11 @@ fn is_stream(path: &Path) -> bool {
 
 fn is_same_claim(path: &Path, new: &[u8]) -> bool {
     let Ok(new) = SliceProof::read(new) else { return false };
-    let there = private_file::read_shared(path, JSON_BYTES_MAX as u64);
-    let there = there.ok().and_then(|bytes| SliceProof::read(&bytes).ok());
-    there.is_some_and(|there| there.claim_digest() == new.claim_digest())
+    proof_at(path).is_some_and(|there| there.claim_digest() == new.claim_digest())
+}
+
+fn proof_at(path: &Path) -> Option<SliceProof> {
+    SliceProof::read(&private_file::read_shared(path, JSON_BYTES_MAX as u64).ok()?).ok()
 }
 
 /// Returns the builder for unfinished files.

@@ -4,17 +4,15 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
+/// Beginning of the temporary names beside new files.
+pub const TEMPORARY: &str = ".node-";
+
 /// Returns true if `directory` distinguishes names that differ only in case.
 pub fn is_case_sensitive(directory: &Path) -> anyhow::Result<bool> {
     let context = || format!("cannot write to the directory `{}`", directory.display());
-    let probe = tempfile::Builder::new().prefix("node-case-").rand_bytes(8).tempfile_in(directory);
+    let probe = tempfile::Builder::new().prefix(TEMPORARY).tempfile_in(directory);
     let probe = probe.with_context(context)?;
-    let name = probe
-        .path()
-        .file_name()
-        .unwrap_or_default()
-        .to_string_lossy()
-        .replace("node-case-", "NODE-CASE-");
+    let name = probe.path().file_name().unwrap_or_default().to_ascii_uppercase();
     Ok(!directory.join(name).exists())
 }
 

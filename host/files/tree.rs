@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use compute_base::digest::{Digest, Hasher};
-use compute_base::node_files::{self, ArchivedData, NodeFiles};
-use compute_base::node_files::{read_input, read_up_to};
+use compute_base::node_files::{ArchivedData, read_up_to};
 use compute_interface::exclude::is_system_file;
 use compute_jobs::gzip::GzipReader;
 use compute_jobs::job::COPIED_BYTES_MAX;
@@ -20,14 +19,20 @@ use compute_sandbox::{
 };
 
 use super::left_out::LeftOut;
+use crate::listing::{ENTRIES_MAX, PackedDirectory, TreePacker, check_size, list};
+use crate::output_directory::TEMPORARY;
+use crate::tree_filter::{TreeFilter, drop_emptied, is_of_command, with_remedy};
 
 /// First bytes of data that gzip has compressed.
 const GZIP: &[u8] = b"\x1f\x8b";
 
-/// The entries that earlier releases have skipped: all of [`is_system_file`] but an empty
-/// `lost+found`, and at first none.
-const FORMER_SKIPS: [fn(&Path) -> bool; 2] =
-    [|path| path.file_name().is_some_and(is_of_system), |_| false];
+/// Says whether an entry is left out.
+type EntrySkip = fn(&Path) -> bool;
+
+/// The entries that earlier releases have skipped, without any filter: those of [`is_system_file`],
+/// before that all of them but an empty `lost+found`, and at first none.
+const FORMER_SKIPS: [EntrySkip; 3] =
+    [is_system_file, |path| path.file_name().is_some_and(is_of_system), |_| false];
 
 /// The tree of a program, as a plain archive.
 pub enum PackedTree {
@@ -43,42 +48,50 @@ impl PackedTree {
     }
 }
 
-/// Reads the tree of a program: a directory, which is packed, or an archive. `named` is the digest
-/// that a proof has for it: an archive with this digest is the one that the program had.
-pub fn read(path: &Path, named: Option<Digest>) -> anyhow::Result<PackedTree> {
-    let context = || format!("cannot read the tree `{}`", path.display());
-    let mut left_out = LeftOut::default();
-    let tree = if path.is_dir() {
-        let packed = pack(path, is_system_file, &mut left_out).map_err(with_remedy);
-        let is_other = |packed: &Vec<u8>| named.is_some_and(|named| named != Digest::of(packed));
-        match packed {
-            Ok(packed) if is_other(&packed) => {
-                let former = |skips| pack(path, skips, &mut LeftOut::default()).ok();
-                let mut former = FORMER_SKIPS.into_iter().filter_map(former);
-                Ok(former.find(|former| !is_other(former)).unwrap_or(packed))
-            }
-            packed => packed,
-        }
-        .map(PackedTree::Made)
-    } else {
-        let bytes = read_up_to(path, COPIED_BYTES_MAX).with_context(context)?;
-        if named == Some(Digest::of(&bytes)) {
-            return Ok(PackedTree::AsFound(bytes));
-        }
-        plain(bytes, &mut left_out)
-    };
-    left_out.print(&format!("`{}`", path.display()));
-    tree.with_context(context)
+/// Reads the tree of a program: a directory, which is packed, or an archive.
+pub fn read(path: &Path, filter: Option<&TreeFilter>) -> anyhow::Result<PackedTree> {
+    noting(path, |left_out| match path.is_dir() {
+        true => Ok(PackedTree::Made(pack(path, is_system_file, filter, left_out)?.archive)),
+        false => plain(read_up_to(path, COPIED_BYTES_MAX)?, left_out),
+    })
 }
 
-/// Adds the remedy for an unreadable entry. The option `--exclude` of commands selects only inputs.
-fn with_remedy(error: anyhow::Error) -> anyhow::Error {
-    match error.downcast_ref().map(io::Error::kind) {
-        Some(io::ErrorKind::PermissionDenied) => anyhow::anyhow!(
-            "{error:#}; make it readable, or name an archive without it, from `tar --exclude`"
-        ),
-        _ => error,
-    }
+/// Reads the tree as the run of `proof` has read it, which gave it the digest `named`.
+pub fn read_for_proof(
+    path: &Path,
+    filter: &TreeFilter,
+    proof: &Path,
+    named: Option<Digest>,
+) -> anyhow::Result<PackedDirectory> {
+    let is_named = |archive: &[u8]| named.is_none_or(|named| named == Digest::of(archive));
+    noting(path, |left_out| {
+        if !path.is_dir() {
+            let bytes = read_up_to(path, COPIED_BYTES_MAX)?;
+            let is_as_found = named.is_some() && is_named(&bytes);
+            let archive = if is_as_found { bytes } else { plain(bytes, left_out)?.into_bytes() };
+            return Ok(PackedDirectory { archive, sources: vec![path.to_owned()] });
+        }
+        let filters = filter.for_proof(proof, &[path]);
+        let usual = pack(path, is_system_file, filters.first(), left_out)?;
+        if is_named(&usual.archive) {
+            return Ok(usual);
+        }
+        let current = filters[1..].iter().map(|it| (is_system_file as EntrySkip, Some(it)));
+        let others = current.chain(FORMER_SKIPS.map(|skips| (skips, None)));
+        let other = |(skips, filter)| pack(path, skips, filter, &mut LeftOut::default()).ok();
+        Ok(others.filter_map(other).find(|it| is_named(&it.archive)).unwrap_or(usual))
+    })
+}
+
+/// Calls `read`, and prints what that has left out of the tree at `path`.
+fn noting<T>(
+    path: &Path,
+    read: impl FnOnce(&mut LeftOut) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
+    let mut left_out = LeftOut::default();
+    let tree = read(&mut left_out);
+    left_out.print(&format!("`{}`", path.display()));
+    tree.with_context(|| format!("cannot read the tree `{}`", path.display()))
 }
 
 /// Returns the plain archive with the files that tar programs extract from `bytes`.
@@ -126,52 +139,36 @@ fn decompress(compressed: &[u8]) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Packs a directory without the entries that `skips` names. The archive depends only on names,
-/// links and contents.
-fn pack(top: &Path, skips: fn(&Path) -> bool, left_out: &mut LeftOut) -> anyhow::Result<Vec<u8>> {
-    let nodes = NodeFiles::default();
-    nodes.check_path(top)?;
-    // The time is unknown, so that another copy of the directory gives the same archive.
-    let mut archive = ArchiveWriter::new(Vec::new(), 0);
-    // Directories to list, below `top`; the next one is the last.
-    let mut waiting = vec![PathBuf::new()];
-    while let Some(directory) = waiting.pop() {
-        let context = |path: &Path| format!("`{}`", top.join(path).display());
-        let entries = fs::read_dir(top.join(&directory)).and_then(Iterator::collect);
-        let mut entries: Vec<fs::DirEntry> = entries.with_context(|| context(&directory))?;
-        entries.retain(|entry| !skips(&entry.path()));
-        entries.sort_by_key(fs::DirEntry::file_name);
-        for entry in entries {
-            let path = directory.join(entry.file_name());
-            let kind = entry.file_type().with_context(|| context(&path))?;
-            let name = path.as_os_str().as_bytes();
-            let added = if kind.is_dir() && nodes.is_data(&entry.path()) {
-                left_out.data.push(path.display().to_string());
-                Ok(())
-            } else if kind.is_dir() {
-                waiting.push(path.clone());
-                archive.directory(name)
-            } else if kind.is_symlink() {
-                let target = fs::read_link(entry.path());
-                target.and_then(|target| archive.link(name, target.as_os_str().as_bytes()))
-            } else if kind.is_file() {
-                let left = COPIED_BYTES_MAX.saturating_sub(archive.destination().len() as u64);
-                let bytes = read_input(&entry.path(), left, &nodes);
-                bytes.and_then(|bytes| archive.file(name, &bytes))
-            } else {
-                left_out.special.push(path.display().to_string());
-                Ok(())
-            };
-            match added {
-                Err(error) if node_files::is_refused(&error) => {
-                    left_out.data.push(path.display().to_string());
-                }
-                added => added.with_context(|| context(&path))?,
-            }
+/// Packs a directory without the entries that `skips` or the filter names.
+fn pack(
+    top: &Path,
+    skips: EntrySkip,
+    filter: Option<&TreeFilter>,
+    left_out: &mut LeftOut,
+) -> anyhow::Result<PackedDirectory> {
+    let patterns = filter.map(TreeFilter::patterns).transpose()?;
+    let out = filter.and_then(|filter| filter.out_below(top));
+    let (mut results, mut excluded) = (Vec::new(), Vec::new());
+    let mut is_skipped = |path: &Path, is_directory| {
+        let source = top.join(path);
+        if patterns.as_ref().is_some_and(|it| it.excludes(path, is_directory)) {
+            excluded.push(path.display().to_string());
+        } else if out.as_ref().is_some_and(|out| path.starts_with(out)) && is_of_command(&source) {
+            results.push(path.to_owned());
+        } else {
+            return skips(&source);
         }
-    }
-    archive.end()?;
-    Ok(std::mem::take(archive.destination()))
+        true
+    };
+    let packed = list(top, &mut is_skipped, left_out).and_then(|mut entries| {
+        out.iter().for_each(|out| drop_emptied(&mut entries, out, &results));
+        check_size(&[(top, &entries)], ENTRIES_MAX)?;
+        let mut packer = TreePacker::new();
+        packer.add(top, &entries, Path::new(""), left_out)?;
+        Ok(packer.finish()?)
+    });
+    left_out.excluded.extend(excluded);
+    packed.map_err(|error| with_remedy(error, filter.is_some()))
 }
 
 /// Time of the entries in an output, in seconds since 1970, unless `--time` sets another.
@@ -182,7 +179,7 @@ pub const UNSET_S: u64 = 946_684_800;
 pub fn digest_of_output(
     mut files: Vec<(Vec<u8>, PathBuf)>,
     time_s: u64,
-    skips: fn(&Path) -> bool,
+    skips: EntrySkip,
 ) -> io::Result<Digest> {
     let mut archive = ArchiveWriter::new(HashWriter::default(), time_s);
     let mut left = Limits::MEMORY_BYTES_MAX;
@@ -249,7 +246,7 @@ pub fn unpack_new(archive: &[u8], to: &Path) -> anyhow::Result<()> {
 fn unpack_beside(archive: &[u8], to: &Path) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
     let above = to.parent().filter(|above| !above.as_os_str().is_empty());
     let new =
-        tempfile::Builder::new().prefix(".node-").tempdir_in(above.unwrap_or(Path::new(".")))?;
+        tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(above.unwrap_or(Path::new(".")))?;
     let tree = new.path().join("new");
     fs::create_dir(&tree)?;
     read_archive(archive, |entry| create(archive, entry, &tree))?;

@@ -47,12 +47,17 @@ struct ExcludePattern {
 
 impl ExcludePatterns {
     pub fn new(patterns: &[String]) -> anyhow::Result<Self> {
+        Self::of_option("--exclude", patterns)
+    }
+
+    /// Parses the values of another option with the same syntax.
+    pub fn of_option(option: &str, patterns: &[String]) -> anyhow::Result<Self> {
         let parse = |text: &String| {
             let matcher = GitignoreBuilder::new(".").add_line(None, text).and_then(|it| it.build());
-            let matcher = matcher.with_context(|| format!("cannot use `--exclude {text}`"))?;
+            let matcher = matcher.with_context(|| format!("cannot use `{option} {text}`"))?;
             ensure!(
                 !matcher.is_empty(),
-                "`--exclude {text}` is empty or a comment; write a leading `#` as `\\#`"
+                "`{option} {text}` is empty or a comment; write a leading `#` as `\\#`"
             );
             Ok(ExcludePattern { text: text.clone(), matcher, has_matched: Cell::new(false) })
         };

@@ -31,7 +31,7 @@ use compute_sandbox::limits::Limits;
 use compute_sandbox::mapped::is_mapped;
 pub use compute_sandbox::{Asset, HELD_BYTES_MAX};
 use compute_sandbox::{
-    OutputSource, Priority, ROOT_TREE, WorldSettings, first_misread, is_asset_name, is_file_name,
+    OutputSource, Priority, ROOT_TREE, WorldSettings, first_misread, is_asset_name, is_input_name,
     without_input_alias,
 };
 
@@ -197,7 +197,7 @@ impl RunSettings {
             bytes => Err(JobError::TooLong { what, bytes, max }),
         };
         let names = without_input_alias(&self.world.asset_names, self.assets.len());
-        let input = Some(&self.world.input_name).filter(|name| !is_file_name(name));
+        let input = Some(&self.world.input_name).filter(|name| !is_input_name(name));
         if let Some(name) = input.or_else(|| names.iter().find(|name| !is_asset_name(name))) {
             return Err(JobError::NotAName(name.clone()));
         }

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use crate::programs::workload_name;
 use compute_primitives::digest::Digest;
-use compute_primitives::settings::OutputSource;
 use compute_proof::{Job, SliceProof};
 
 /// The files of the result `NAME`, whose proof is `NAME.proof`.
@@ -155,7 +154,7 @@ pub fn format_of(to: &str) -> String {
 
 /// Returns whether the output is the archive of a tree.
 pub fn is_tree(proof: &SliceProof) -> bool {
-    proof.job().world.output == OutputSource::Tree.to_string() && proof.output().bytes > 0
+    proof.job().world.has_tree_as_output() && proof.output().bytes > 0
 }
 
 #[cfg(test)]

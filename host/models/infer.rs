@@ -158,7 +158,7 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
     for (name, path) in &model.assets {
         match on_remote.as_ref().filter(|_| path.as_os_str().is_empty()) {
             Some(remote) => assets.extend(remote.source_of(name).map(|it| (name.clone(), it))),
-            None => assets.extend(compute_remote::assets([(&**name, &**path)].into_iter())?),
+            None => assets.extend(compute_remote::assets([(&**name, &**path)].into_iter(), None)?),
         }
     }
     let request = BatchRequest {

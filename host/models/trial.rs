@@ -19,7 +19,7 @@ pub fn run(model: &Model, session: &Session) -> anyhow::Result<ModelKind> {
     let files = batch_files(&[slice], REQUEST.len() as u64, &mut spool)?;
     let assets = model.assets.iter().map(|(name, path)| (name.as_str(), path.as_path()));
     let request = BatchRequest {
-        assets: compute_remote::assets(assets)?,
+        assets: compute_remote::assets(assets, None)?,
         ..compute_remote::of_workload(model.module, files, &[])
     };
     let run = async |client| compute_remote::run_one(&client, request).await;

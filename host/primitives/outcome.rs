@@ -18,7 +18,7 @@ pub enum Outcome {
     UncaughtException,
     /// A host call named bytes outside of the guest's memory.
     PointerOutOfRange,
-    /// `input_blake3` named bytes outside of the input.
+    /// `input_blake3` named bytes outside of the input, or the job withholds the input.
     InputRange,
     /// `asset_read` named an asset that the job does not include.
     NoSuchAsset,
@@ -151,9 +151,7 @@ impl fmt::Display for Outcome {
             Self::PointerOutOfRange => {
                 f.write_str("the guest gave a host call a pointer outside of its memory")
             }
-            Self::InputRange => {
-                f.write_str("the guest requested the hash of bytes outside of its input")
-            }
+            Self::InputRange => f.write_str("the guest requested bytes outside of its input"),
             Self::NoSuchAsset => {
                 f.write_str("the guest read an asset that the job does not include")
             }

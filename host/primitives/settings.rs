@@ -27,6 +27,16 @@ pub const DEFAULT_INPUT_NAME: &str = "slice";
 /// setting refuses the job instead of signing another result.
 pub const INPUT_ALIAS: &str = "/in/slice";
 
+/// The name of the input that selects the world of a process, which `node exec` uses: the input is
+/// only standard input, and the root tree has all files. It is no file name, so a release without
+/// this world refuses the job.
+pub const STANDARD_INPUT: &str = "/dev/stdin";
+
+/// Does the same for a guest that may not use its input: any use ends the run with
+/// [`Outcome::InputRange`](crate::outcome::Outcome::InputRange). So each other result of such a job
+/// shows that the guest has no need of an input.
+pub const WITHHELD_INPUT: &str = "/dev/stdin/withheld";
+
 /// Settings of the world, in addition to the arguments, the input and the assets. They are part of
 /// the job.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -63,18 +73,37 @@ pub enum OutputSource {
     Tree,
 }
 
-/// A text that is neither `stdout` nor `tree` nor `file:` and a file.
+/// A text that names no source of an output.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "`stdout`, `tree` or `file:NAME` is expected; NAME is a file in /out, without a slash, or a \
-    path from / on, such as /report.csv"
+    "`stdout`, `tree`, `changes` or `file:NAME` is expected; NAME is a file in /out, without a \
+    slash, or a path from / on, such as /report.csv"
 )]
 pub struct NotAnOutput;
+
+impl OutputSource {
+    /// The source `changes`: both standard streams, and each file that the guest has written or
+    /// removed, as a tar archive. The enum is closed, so this is the file without a name.
+    #[doc(hidden)]
+    pub const CHANGES: Self = Self::File(String::new());
+
+    #[doc(hidden)]
+    pub const fn is_changes(&self) -> bool {
+        matches!(self, Self::File(name) if name.is_empty())
+    }
+
+    /// Returns whether the output is the archive of a directory.
+    #[doc(hidden)]
+    pub const fn is_tree(&self) -> bool {
+        matches!(self, Self::Tree) || self.is_changes()
+    }
+}
 
 impl fmt::Display for OutputSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stdout => f.write_str("stdout"),
+            _ if self.is_changes() => f.write_str("changes"),
             Self::File(name) => write!(f, "file:{name}"),
             Self::Tree => f.write_str("tree"),
         }
@@ -89,6 +118,7 @@ impl FromStr for OutputSource {
             Some(name) if is_output_file(name) => Ok(Self::File(name.to_owned())),
             None if text == "stdout" => Ok(Self::Stdout),
             None if text == "tree" => Ok(Self::Tree),
+            None if text == "changes" => Ok(Self::CHANGES),
             _ => Err(NotAnOutput),
         }
     }
@@ -120,6 +150,15 @@ fn is_output_file(file: &str) -> bool {
     file.strip_prefix('/').map_or_else(|| is_file_name(file), is_path)
 }
 
+/// Returns whether `name` can name the input.
+pub fn is_input_name(name: &str) -> bool {
+    is_file_name(name) || is_input_of_process(name)
+}
+
+fn is_input_of_process(name: &str) -> bool {
+    matches!(name, STANDARD_INPUT | WITHHELD_INPUT)
+}
+
 /// Returns whether `name` can name an asset.
 pub fn is_asset_name(name: &str) -> bool {
     name == ROOT_TREE || is_file_name(name)
@@ -136,6 +175,12 @@ pub fn without_input_alias(names: &[String], assets: usize) -> &[String] {
 }
 
 impl WorldSettings {
+    /// Returns whether this is the world of a process; see [`STANDARD_INPUT`].
+    #[doc(hidden)]
+    pub fn is_process(&self) -> bool {
+        is_input_of_process(&self.input_name)
+    }
+
     /// Gives the input the name of its file, and `slice` as an alias. All assets must have names.
     #[doc(hidden)]
     pub fn name_input(&mut self, name: &str) {

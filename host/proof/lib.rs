@@ -37,7 +37,7 @@ use compute_primitives::digest::Digest;
 use compute_primitives::execution::Execution;
 use compute_primitives::limits::{Limits, Usage};
 use compute_primitives::outcome::Outcome;
-use compute_primitives::settings::WorldSettings;
+use compute_primitives::settings::{OutputSource, WorldSettings};
 
 pub use self::arguments::likely_args;
 pub use self::batch::{BATCH_MAX, BatchPlace, statement};
@@ -120,6 +120,12 @@ impl From<&WorldSettings> for JobWorld {
 }
 
 impl JobWorld {
+    /// Returns whether the output is the archive of a directory.
+    #[doc(hidden)]
+    pub fn has_tree_as_output(&self) -> bool {
+        self.output.parse().is_ok_and(|source: OutputSource| source.is_tree())
+    }
+
     /// Returns the settings, without the environment, of which the digest alone is known.
     pub fn settings(&self) -> WorldSettings {
         WorldSettings {

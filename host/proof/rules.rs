@@ -11,7 +11,7 @@ use compute_primitives::digest::Digest;
 use compute_primitives::limits::Limits;
 use compute_primitives::outcome::Outcome;
 use compute_primitives::settings::{
-    OutputSource, is_asset_name, is_file_name, without_input_alias,
+    OutputSource, is_asset_name, is_input_name, without_input_alias,
 };
 
 /// The rule by which a proof contradicts itself.
@@ -31,7 +31,7 @@ const RULES: [(&str, ProofRule); 17] = [
         let world = &claim.job.world;
         let output = world.output.parse::<OutputSource>();
         let are_assets_named = asset_names(claim).iter().all(|name| is_asset_name(name));
-        output.is_ok() && is_file_name(&world.input_name) && are_assets_named
+        output.is_ok() && is_input_name(&world.input_name) && are_assets_named
     }),
     ("it names more assets than its job has", |claim, _| {
         asset_names(claim).len() <= claim.job.assets.len()

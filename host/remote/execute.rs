@@ -13,7 +13,7 @@ use compute_base::process;
 use compute_base::quantity::counts;
 use compute_files::assets::read_asset;
 use compute_files::tree::{self, PackedTree};
-use compute_files::{BatchProgress, Spool};
+use compute_files::{BatchProgress, Spool, TreeFilter};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, interrupted, is_broken_pipe};
 use compute_jobs::job::{BuiltInModule, LimitsChoice, PolicyChoice};
@@ -73,6 +73,8 @@ pub trait BatchReporter {
         Ok(())
     }
     fn progress(&mut self, progress: BatchProgress);
+    /// Shows the log of a guest that a signal has stopped.
+    fn cancelled(&mut self, _file: &Path, _log: &str) {}
     /// Reports how far the batch got before a signal.
     fn interrupted(&mut self);
     /// Reports the end, and returns the command's status.
@@ -115,11 +117,13 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
     }
 }
 
+/// Returns the sources of assets. `filter` applies to the root tree.
 pub fn assets<'a>(
     assets: impl Iterator<Item = (&'a str, &'a Path)>,
+    filter: Option<&TreeFilter>,
 ) -> anyhow::Result<Vec<(String, AssetSource)>> {
     let source = |(name, path): (&str, &Path)| {
-        let tree = (name == ROOT_TREE).then(|| tree::read(path, None)).transpose()?;
+        let tree = (name == ROOT_TREE).then(|| tree::read(path, filter)).transpose()?;
         let source = match tree {
             Some(PackedTree::Made(bytes)) => AssetSource::Inline(Binary(bytes)),
             // The bytes of a pipe are gone.
@@ -239,6 +243,18 @@ pub fn with_local_client<T>(
     until_signal(|runtime| session.node.batch_client(runtime, jobs), work)
 }
 
+/// Does the same without the note that the running node executes the command.
+pub fn with_silent_client<T>(
+    session: &Session,
+    work: impl AsyncFnOnce(BatchClient) -> anyhow::Result<T>,
+) -> anyhow::Result<Option<T>> {
+    let connect = |runtime: &Runtime| {
+        let running = runtime.block_on(NodeClient::running(&session.state))?;
+        running.map_or_else(|| session.node.batch_client(runtime, None), Ok)
+    };
+    until_signal(connect, work)
+}
+
 /// Does the same where the session runs its jobs. If a remote needs an estimate, `sample` makes it.
 pub fn with_client(
     session: &Session,
@@ -318,7 +334,7 @@ async fn leave_if_nobody_reads() {
 
 async fn follow(
     files: Vec<PathBuf>,
-    RunningBatch { mut parts, progress }: RunningBatch,
+    RunningBatch { mut parts, progress, unfinished }: RunningBatch,
     reporter: &mut impl BatchReporter,
 ) -> anyhow::Result<ExitStatus> {
     let mut files = files.into_iter().peekable();
@@ -329,6 +345,10 @@ async fn follow(
         tokio::select! {
             biased;
             () = &mut interrupted => {
+                drop(parts);
+                for (file, log) in unfinished.logs().await {
+                    reporter.cancelled(&file, &log);
+                }
                 reporter.interrupted();
                 return Ok(ExitStatus::Interrupted);
             }

@@ -45,13 +45,13 @@ pub use self::estimate::{EstimatedWork, WorkSample};
 pub use self::exchange::member_proof;
 pub use self::execute::{
     BatchArgs, BatchReporter, assets, batch_files, execute, of_module, of_workload, with_client,
-    with_local_client, with_step_client,
+    with_local_client, with_silent_client, with_step_client,
 };
 pub use self::local::LocalParts;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;
 pub use self::pages::PageCursors;
-pub use self::results::{run_one, run_one_logged, warn_of_weak_confinement};
+pub use self::results::{run_one, run_one_logged, run_one_streamed, warn_of_weak_confinement};
 pub use self::runner::SellerRunner;
 pub use self::sample::SampleSize;
 pub use self::session::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};

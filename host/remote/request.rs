@@ -29,6 +29,14 @@ pub struct RemoteJob {
     pub stream: Option<StreamedOutput>,
 }
 
+/// Replaces the error of a `node` that lacks the output `changes`, and lists those that it has.
+pub fn explain_age(error: anyhow::Error, node: &str) -> anyhow::Error {
+    if !format!("{error:#}").contains("`stdout`, `tree` or `file:NAME` is expected") {
+        return error;
+    }
+    anyhow::anyhow!("{node} is too old for `exec` and the output `changes`; upgrade it to 0.7.0")
+}
+
 impl RemoteJob {
     /// Returns the job for a remote that lacks the alias of the input; `None` if it needs none.
     pub fn without_alias(&self) -> Option<Self> {

@@ -14,7 +14,7 @@ use compute_interface::terminal::print_error;
 use compute_jobs::job::built_in_named;
 use compute_runner::batch::{
     AssetSource, Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
-    SliceReport,
+    SliceReport, UnfinishedSlices,
 };
 use compute_runner::policy_warning::PolicyWarning;
 use compute_runner::{RunAnswer, RunProgress};
@@ -23,6 +23,7 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 
+use crate::request::explain_age;
 use crate::session::BatchClient;
 
 pub const ENDED_EARLY: &str = "the running node has ended before all slices were done";
@@ -32,22 +33,26 @@ pub struct RunningBatch {
     /// The results, in the order of the files.
     pub parts: BoxStream<'static, anyhow::Result<BatchPart>>,
     pub progress: Box<dyn Fn() -> BatchProgress>,
+    /// The slices that run in this process.
+    pub unfinished: UnfinishedSlices,
 }
 
 impl RunningBatch {
     /// Starts a batch. The running node needs absolute paths.
     pub fn start(client: BatchClient, request: BatchRequest) -> Self {
+        let unfinished = UnfinishedSlices::default();
         match client {
             NodeClient::InProcess(node) => {
                 let bytes = Arc::new(AtomicU64::new(0));
-                let parts = results_here(request, node.clone(), bytes.clone()).boxed();
+                let parts =
+                    results_here(request, node.clone(), bytes.clone(), unfinished.clone()).boxed();
                 let progress = move || BatchProgress {
                     bytes_read: node.runner.bytes_read(),
                     bytes: bytes.load(Ordering::Relaxed),
                     gas: node.runner.gas_granted(),
                     is_compiling: node.runner.modules().is_compiling(),
                 };
-                Self { parts, progress: Box::new(progress) }
+                Self { parts, progress: Box::new(progress), unfinished }
             }
             NodeClient::Socket(state) => {
                 let is_compiling = Arc::new(AtomicBool::new(false));
@@ -57,11 +62,12 @@ impl RunningBatch {
                     is_compiling: is_compiling.load(Ordering::Relaxed),
                     ..BatchProgress::default()
                 };
-                Self { parts, progress: Box::new(progress) }
+                Self { parts, progress: Box::new(progress), unfinished }
             }
             NodeClient::Remote(seller) => Self {
                 parts: seller.run(request).boxed(),
                 progress: Box::new(BatchProgress::default),
+                unfinished,
             },
         }
     }
@@ -106,6 +112,23 @@ pub async fn run_one_logged(
     anyhow::bail!(ENDED_EARLY)
 }
 
+/// Runs a batch of one slice, and passes its output to `written` while the guest runs.
+pub async fn run_one_streamed(
+    client: &BatchClient,
+    mut request: BatchRequest,
+    mut written: impl FnMut(&[u8]) -> anyhow::Result<()>,
+) -> anyhow::Result<SliceReport> {
+    request.is_streamed = true;
+    make_absolute(&mut request)?;
+    let mut parts = RunningBatch::start(client.clone(), request).parts;
+    loop {
+        match parts.next().await.context(ENDED_EARLY)?? {
+            BatchPart::Written(output) => written(&output)?,
+            BatchPart::Ended(report) => return Ok(report),
+        }
+    }
+}
+
 /// Makes the paths of a batch absolute, because the running node has another working directory.
 pub fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
     let files = request.files.iter_mut().filter(|file| file.copy.is_none());
@@ -138,6 +161,7 @@ fn results_here(
     request: BatchRequest,
     node: BatchRunner,
     bytes: Arc<AtomicU64>,
+    unfinished: UnfinishedSlices,
 ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
     let open = move || {
         let is_of_others = matches!(request.guest, GuestSource::Stored(_) | GuestSource::Module(_));
@@ -147,7 +171,8 @@ fn results_here(
         if is_of_others || is_built_in {
             process::check_threads(process::THREADS_RESERVED)?;
         }
-        let batch = Batch::open(request, &node)?;
+        let mut batch = Batch::open(request, &node)?;
+        batch.unfinished = unfinished;
         batch.warning.iter().for_each(PolicyWarning::print);
         if is_of_others {
             let confinement = node.runner.modules().confinement();
@@ -184,7 +209,10 @@ fn results_of_node(
             }
         });
         tokio::select! {
-            sent = sent => drop(sent.map_err(|error| results.send(Err(error.into())))),
+            sent = sent => {
+                let explained = |error| explain_age(anyhow::Error::from(error), "the running node");
+                drop(sent.map_err(|error| results.send(Err(explained(error)))));
+            }
             // The end of the connection cancels the batch.
             () = results.closed() => {}
         }

@@ -27,7 +27,7 @@ use crate::estimate::WorkSample;
 use crate::exchange::{FalseResponse, RunRemarks, SellerSession};
 use crate::local::{LocalAuditor, LocalParts};
 use crate::payer::Payer;
-use crate::request::RemoteJob;
+use crate::request::{RemoteJob, explain_age};
 use crate::retries::code_of;
 use crate::sample::SampleSize;
 use crate::stream::StreamedOutput;
@@ -206,7 +206,9 @@ impl SellerRunner {
         is_audited: bool,
     ) -> anyhow::Result<SliceReport> {
         let Some(plain) = job.without_alias() else {
-            return self.exchange(job, is_wanted, is_audited).await;
+            let remote = format!("the remote `{}`", self.session.seller.node.name);
+            let exchanged = self.exchange(job, is_wanted, is_audited).await;
+            return exchanged.map_err(|error| explain_age(error, &remote));
         };
         if !self.lacks_alias.load(Ordering::Relaxed) {
             match self.exchange(job, is_wanted, is_audited).await {

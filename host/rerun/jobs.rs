@@ -15,8 +15,7 @@ use crate::job::{OpenSlice, Slice, SliceError};
 use crate::proof::Blob;
 use crate::sandbox::examine::{GuestEnd, ReferenceRuns, demangle};
 use crate::sandbox::{
-    ArchiveContent, ArchiveError, Input, Invocation, OutputSource, RunControl, WorldStart,
-    read_archive,
+    ArchiveContent, ArchiveError, Input, Invocation, RunControl, WorldStart, read_archive,
 };
 
 /// One run of a job.
@@ -99,7 +98,7 @@ impl SeriesRunner<'_> {
         let observation = observation.transpose();
         let observation = observation.map_err(|it| EngineResult::engine_failed(it.to_string()))?;
         let backtrace = self.symbols.as_ref().map(|symbols| symbols.lines(&end.last_state.stack));
-        let is_tree = settings.world.output == OutputSource::Tree;
+        let is_tree = settings.world.output.is_tree();
         // The output of a guest without WASI need not be an archive.
         let files = is_tree.then(|| files_in(&end.output).ok()).flatten();
         let (mut run, memory) =

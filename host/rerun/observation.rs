@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
-use crate::sandbox::examine::{FileChange, Files, GuestEnd, LastState, TooManyChanges};
+use crate::sandbox::examine::{FileChange, FirstFiles, GuestEnd, LastState, TooManyChanges};
 use crate::sandbox::{Input, InputError, Outcome, ROOT_TREE, WorldVersion};
 
 /// How much of a run is observed.
@@ -85,13 +85,13 @@ impl Input for WatchedInput {
 /// Observes the runs of a series, and unpacks their common root tree once.
 #[derive(Default)]
 pub struct SeriesObserver {
-    start: Option<FirstFiles>,
+    start: Option<SeriesStart>,
 }
 
-struct FirstFiles {
+struct SeriesStart {
     root: Option<Digest>,
     version: WorldVersion,
-    files: Files,
+    files: FirstFiles,
 }
 
 impl SeriesObserver {
@@ -124,7 +124,7 @@ impl SeriesObserver {
         let version = settings.world.version;
         let start = match &mut self.start {
             Some(start) if start.root == root && start.version == version => start,
-            start => start.insert(FirstFiles { root, version, files: world.first_files(tree) }),
+            start => start.insert(SeriesStart { root, version, files: world.first_files(tree) }),
         };
         let has_exited = matches!(end.outcome, Outcome::Done | Outcome::Failed(_));
         world.changes(&start.files, has_exited.then_some(&end.output), |path, change, bytes| {

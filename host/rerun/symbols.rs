@@ -87,7 +87,7 @@ impl<'a> ModuleSymbols<'a> {
         };
         let groups: Vec<_> = frames.chunk_by(is_same).collect();
         let omitted = INNER_FRAMES_MAX..groups.len().saturating_sub(OUTER_FRAMES_MAX);
-        let mut lines = Vec::new();
+        let mut lines = BacktraceLines::default();
         let mut depth = 0;
         for (index, group) in groups.iter().enumerate() {
             if !omitted.contains(&index) {
@@ -102,6 +102,7 @@ impl<'a> ModuleSymbols<'a> {
             }
             depth += group.len();
         }
+        let mut lines = lines.finish();
         lines.extend(self.hint(&frames).map(|hint| format!("  ({hint})")));
         lines
     }
@@ -208,18 +209,59 @@ pub fn source_files(wasm: &[u8]) -> Vec<Option<String>> {
     layout.body_ends.iter().map(file).collect()
 }
 
+/// The lines of a backtrace, in which each stretch of Rust's standard library is one.
+#[derive(Default)]
+struct BacktraceLines {
+    lines: Vec<String>,
+    /// The number of functions in the current stretch, and the last one.
+    folded: Option<(usize, String)>,
+}
+
+impl BacktraceLines {
+    fn add_function(&mut self, depth: usize, name: &str, location: Option<String>) {
+        // The names begin with the crate, and rustc remaps the paths of its library.
+        let is_standard = match &location {
+            Some(location) => location.starts_with("/rustc/"),
+            None => {
+                let path = name.trim_start_matches('<');
+                ["std::", "core::", "alloc::", "__rustc::"].iter().any(|it| path.starts_with(it))
+            }
+        };
+        if is_standard {
+            let count = self.folded.take().map_or(0, |(count, _)| count);
+            self.folded = Some((count + 1, name.to_owned()));
+        } else {
+            self.push(format!("{depth:>4}: {name}"));
+            self.lines.extend(location.map(|location| format!("        at {location}")));
+        }
+    }
+
+    fn push(&mut self, line: String) {
+        self.end_stretch();
+        self.lines.push(line);
+    }
+
+    fn end_stretch(&mut self) {
+        let line =
+            |(count, last)| format!("      ... {count} in the standard library, from {last}");
+        self.lines.extend(self.folded.take().map(line));
+    }
+
+    fn finish(mut self) -> Vec<String> {
+        self.end_stretch();
+        self.lines
+    }
+}
+
 /// Appends the lines of one frame.
 fn describe(
     depth: usize,
     frame: &AuthorFrame<'_>,
     mut inlined: Vec<SourceFrame>,
-    lines: &mut Vec<String>,
+    lines: &mut BacktraceLines,
 ) {
     let own = inlined.pop().unwrap_or_default();
-    let mut add = |name: String, location: Option<String>| {
-        lines.push(format!("{depth:>4}: {name}"));
-        lines.extend(location.map(|location| format!("        at {location}")));
-    };
+    let mut add = |name: String, location| lines.add_function(depth, &name, location);
     for SourceFrame { name, location } in inlined {
         add(format!("{} (inlined)", name.as_deref().unwrap_or("a function")), location);
     }

@@ -47,7 +47,12 @@ impl RunProgress {
         *self.0.timeout_log.lock() = log;
     }
 
-    /// Returns the log of a guest that reached its time limit on this machine.
+    /// Returns whether a thread may still report here.
+    pub(super) fn is_shared(&self) -> bool {
+        Arc::strong_count(&self.0) > 1
+    }
+
+    /// Returns the log of a guest that reached its time limit, or was cancelled, on this machine.
     #[doc(hidden)]
     pub fn timeout_log(&self) -> String {
         String::from_utf8_lossy(&self.0.timeout_log.lock()).into_owned()

@@ -16,7 +16,7 @@ use compute_proof::{
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Execution, Outcome, SandboxError, remark_on};
 
-pub use self::reason::reason_of;
+pub use self::reason::{panic_in, reason_of, remarks_in};
 use super::earnings::Pay;
 use super::threads::ThreadsError;
 

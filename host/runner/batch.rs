@@ -4,6 +4,7 @@
 mod ready;
 mod in_order;
 mod events;
+mod unfinished;
 
 use std::io;
 use std::ops::Range;
@@ -29,6 +30,7 @@ pub use self::events::{EventReader, send_answer};
 use self::in_order::in_order;
 pub use self::ready::ReadySlice;
 use self::ready::slice_failure;
+pub use self::unfinished::UnfinishedSlices;
 use crate::defaults::{PolicyRefusal, RunDefaults};
 use crate::policy_warning::PolicyWarning;
 use crate::{CacheSource, RunAnswer, RunError, RunPart, RunProgress, StreamingRun, WorkloadRunner};
@@ -271,6 +273,7 @@ impl AsRef<WorkloadRunner> for BatchRunner {
 /// A batch that is ready to run.
 pub struct Batch {
     pub warning: Option<PolicyWarning>,
+    pub unfinished: UnfinishedSlices,
     runner: WorkloadRunner,
     slices: Vec<ReadySlice>,
     /// The lengths of the outputs that the command needs.
@@ -322,7 +325,8 @@ impl Batch {
         let assets = &*node.stored_assets;
         let slices =
             request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;
-        Ok(Self { warning, runner: node.runner.clone(), slices, wanted_bytes, is_streamed })
+        let (runner, unfinished) = (node.runner.clone(), UnfinishedSlices::default());
+        Ok(Self { warning, unfinished, runner, slices, wanted_bytes, is_streamed })
     }
 
     /// Returns the total bytes of all slices.
@@ -346,25 +350,27 @@ impl Batch {
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
     pub fn run(self) -> impl Stream<Item = BatchPart> {
-        let Self { runner, mut slices, wanted_bytes, is_streamed, .. } = self;
+        let Self { unfinished, runner, mut slices, wanted_bytes, is_streamed, .. } = self;
         if is_streamed
             && let Some(ReadySlice { file, request: Ok(request), .. }) =
                 slices.pop_if(|slice| slice.request.is_ok())
         {
-            return Either::Left(streamed(runner.run_streaming(request), file, runner));
+            return Either::Left(streamed(runner.run_streaming_for_command(request), file, runner));
         }
         let backlog = runner.backlog();
-        let runs = slices.into_iter().map(move |ReadySlice { file, request, known_output }| {
-            let runner = runner.clone();
+        let runs = slices.into_iter().enumerate().map(move |(index, slice)| {
+            let ReadySlice { file, request, known_output } = slice;
+            let (runner, unfinished) = (runner.clone(), unfinished.clone());
             let wanted_bytes = wanted_bytes.clone();
             async move {
                 let request = match request {
                     Ok(request) => request,
                     Err(failure) => return BatchPart::Ended(failure.into()),
                 };
-                let progress = RunProgress::default();
-                let ran = run_slice(&runner, request, wanted_bytes, known_output, &progress);
-                ended(ran.await, &file, &runner, &progress)
+                let progress = unfinished.begin(index, file.clone());
+                let ran = run_slice(&runner, request, wanted_bytes, known_output, &progress).await;
+                unfinished.end(index);
+                ended(ran, &file, &runner, &progress)
             }
         });
         Either::Right(in_order(runs, backlog))

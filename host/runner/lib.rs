@@ -53,7 +53,9 @@ use compute_sandbox::{Compiler, GateLimits, Sandbox};
 
 use self::active_runs::ActiveRuns;
 pub use self::active_runs::{ActiveRun, RunProgress};
-pub use self::answer::{CacheSource, RunAnswer, RunError, RunResult, reason_of};
+pub use self::answer::{
+    CacheSource, RunAnswer, RunError, RunResult, panic_in, reason_of, remarks_in,
+};
 use self::backlog::Backlogs;
 #[doc(hidden)]
 pub use self::backlog::{JobBacklog, ReportBacklog};

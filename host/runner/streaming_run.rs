@@ -1,11 +1,13 @@
 //! `StreamingRun`: a run whose output the caller gets while the guest writes it.
 
+use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 
 use compute_jobs::job::RunRequest;
 use compute_market::{Order, within};
 use compute_sandbox::OutputListener;
+use compute_sandbox::process::streamed_bytes_max;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -33,37 +35,48 @@ pub struct StreamingRun {
 type AnswerFuture = Pin<Box<dyn Future<Output = Result<RunAnswer, RunError>> + Send>>;
 
 /// Output that waits for the caller of a run.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 struct LiveOutput(Arc<WaitingOutput>);
 
 #[derive(Debug, Default)]
 struct WaitingOutput {
     bytes: Mutex<WaitingBytes>,
+    bytes_max: usize,
     has_more: Notify,
 }
 
 #[derive(Debug, Default)]
 struct WaitingBytes {
-    waiting: Vec<u8>,
+    waiting: VecDeque<u8>,
     /// Whether some bytes were dropped. All that follow are dropped too, so there is never a gap.
     is_cut: bool,
 }
 
 impl LiveOutput {
+    fn new(bytes_max: usize) -> Self {
+        Self(Arc::new(WaitingOutput { bytes_max, ..WaitingOutput::default() }))
+    }
+
     fn add(&self, output: &[u8]) {
         let mut bytes = self.0.bytes.lock();
-        bytes.is_cut |= bytes.waiting.len() + output.len() > WAITING_BYTES_MAX;
+        bytes.is_cut |= bytes.waiting.len() + output.len() > self.0.bytes_max;
         if !bytes.is_cut {
-            bytes.waiting.extend_from_slice(output);
+            bytes.waiting.extend(output);
             drop(bytes);
             self.0.has_more.notify_one();
         }
     }
 
+    /// Takes at most [`WAITING_BYTES_MAX`], which fit in one event.
+    fn take(&self) -> Vec<u8> {
+        let waiting = &mut self.0.bytes.lock().waiting;
+        waiting.drain(..waiting.len().min(WAITING_BYTES_MAX)).collect()
+    }
+
     /// Waits for output.
     async fn next(&self) -> Vec<u8> {
         loop {
-            let waiting = std::mem::take(&mut self.0.bytes.lock().waiting);
+            let waiting = self.take();
             if !waiting.is_empty() {
                 return waiting;
             }
@@ -99,7 +112,24 @@ impl WorkloadRunner {
     /// Runs like [`WorkloadRunner::run_for_output`], and streams the output. Only a guest on this
     /// machine is streamed; any other output comes as a whole.
     pub fn run_streaming(&self, request: RunRequest) -> StreamingRun {
-        let (runner, output) = (self.clone(), LiveOutput::default());
+        // The transcript is not the beginning of the output.
+        let has_transcript = request.job.settings.world.output.is_changes();
+        self.stream(request, if has_transcript { 0 } else { WAITING_BYTES_MAX })
+    }
+
+    /// Does the same for a command, which also takes the transcript of the output `changes`. All of
+    /// that may wait, so that a slow reader neither loses the stream nor delays the guest.
+    pub(crate) fn run_streaming_for_command(&self, request: RunRequest) -> StreamingRun {
+        let settings = &request.job.settings;
+        if !settings.world.output.is_changes() {
+            return self.run_streaming(request);
+        }
+        let bytes_max = streamed_bytes_max(&settings.world, &settings.limits);
+        self.stream(request, bytes_max)
+    }
+
+    fn stream(&self, request: RunRequest, waiting_bytes_max: usize) -> StreamingRun {
+        let (runner, output) = (self.clone(), LiveOutput::new(waiting_bytes_max));
         let streamed = output.clone();
         let listener: OutputListener = Arc::new(move |part: &[u8]| streamed.add(part));
         let progress = RunProgress::with_listener(listener);
@@ -116,7 +146,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_caller_gets_a_beginning_without_a_gap() {
-        let output = LiveOutput::default();
+        let output = LiveOutput::new(WAITING_BYTES_MAX);
         output.add(b"one ");
         output.add(b"two");
         assert_eq!(output.next().await, b"one two");

@@ -3,7 +3,7 @@
 
 use std::ops::{Deref, DerefMut};
 
-use super::streaming::OutputStream;
+use super::streaming::{OutputStream, streamed_bytes_max};
 use compute_world::run::StoreData;
 
 /// The data of a run. `M` is the engine's handle of a memory.
@@ -16,7 +16,8 @@ pub struct EngineData<M> {
 impl<M> EngineData<M> {
     /// Creates the data of the next guest on this thread.
     pub fn new(data: StoreData<M>) -> Self {
-        Self { data, stream: OutputStream::of_next_guest() }
+        let bytes_max = streamed_bytes_max(&data.run.world_start.settings, &data.run.limits);
+        Self { data, stream: OutputStream::of_next_guest(bytes_max) }
     }
 
     /// Streams new output to the listener.

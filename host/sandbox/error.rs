@@ -102,8 +102,8 @@ impl From<HostFailure> for SandboxError {
             HostFailure::MemoryLimitTooHigh(bytes) => Self::MemoryLimitTooHigh(bytes),
             HostFailure::Input(error) => Self::Input(error),
             HostFailure::HostMemory => Self::HostMemory,
-            HostFailure::Deadline { log } => Self::timeout(log),
-            HostFailure::Cancelled => Self::Cancelled,
+            HostFailure::Deadline { log } => Self::Deadline.with_log(log),
+            HostFailure::Cancelled { log } => Self::Cancelled.with_log(log),
             HostFailure::BeyondClaim(amount) => Self::BeyondClaim(amount),
         }
     }
@@ -130,10 +130,10 @@ impl SandboxError {
         }
     }
 
-    /// Returns the error of a timeout, and keeps `log` for the caller of the run.
-    pub(super) fn timeout(log: Vec<u8>) -> Self {
+    /// Keeps the log of a run that ends early for its caller.
+    pub(super) fn with_log(self, log: Vec<u8>) -> Self {
         timeout_log::keep(log);
-        Self::Deadline
+        self
     }
 
     pub(super) fn engine(error: wasmtime::Error) -> Self {

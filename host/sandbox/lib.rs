@@ -133,7 +133,9 @@ pub use compute_world::world::{
     read_archive,
 };
 #[doc(hidden)]
-pub use compute_world::world::{DEFAULT_INPUT_NAME, has_input_alias, without_input_alias};
+pub use compute_world::world::{
+    DEFAULT_INPUT_NAME, has_input_alias, is_input_name, without_input_alias,
+};
 
 pub use self::compiler::{
     CODE_BYTES_MAX, COMMAND as COMPILE_COMMAND, Compiler, MeterFor, MeteredModule, ModuleOrigin,
@@ -174,7 +176,18 @@ pub mod examine {
     pub use compute_world::gate::{SectionBytes, functions};
     pub use compute_world::remarks::UNKEPT_FILES;
     pub use compute_world::run::{GuestEnd, LastState, MeteredFrame};
-    pub use compute_world::world::{FileChange, Files, TooManyChanges};
+    pub use compute_world::world::{FileChange, FirstFiles, TooManyChanges};
+}
+
+/// The world of a process, and the output `changes`.
+#[doc(hidden)]
+pub mod process {
+    pub use super::streaming::streamed_bytes_max;
+    pub use compute_world::streams::{SeparateStreams, StandardStream, take_frame};
+    pub use compute_world::wasi::changes::{
+        LINKS, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, WRITTEN,
+    };
+    pub use compute_world::world::{NODES_MAX, PROCESS_ASSETS, STANDARD_INPUT, WITHHELD_INPUT};
 }
 
 /// The ways to raise the limits of a run, for messages.

@@ -51,7 +51,7 @@ pub struct SnapshotKey {
     args: Arc<[u8]>,
     /// `None` for the script.
     assets: Vec<Option<Digest>>,
-    /// Without the name of the input, unless that is the default.
+    /// Without the name of the input, unless that is the default or selects another world.
     settings: Arc<WorldSettings>,
     limits: Limits,
 }
@@ -62,7 +62,7 @@ impl SnapshotKey {
         let digest =
             |(index, asset): (usize, &Asset)| (Some(index) != script).then(|| asset.digest());
         let mut settings = invocation.world.settings.clone();
-        if settings.input_name != DEFAULT_INPUT_NAME {
+        if settings.input_name != DEFAULT_INPUT_NAME && !settings.is_process() {
             Arc::make_mut(&mut settings).input_name.clear();
         }
         Self {
@@ -163,7 +163,7 @@ impl<'a> SnapshotProgram<'a> {
         if let Some(adopted) = self.snapshot.as_mut().filter(|snapshot| snapshot.key.is_none()) {
             adopted.key = Some(key.clone());
             if let Some(world) = &mut adopted.world {
-                world.attach(&invocation.world.settings, &invocation.assets);
+                world.attach(&invocation.world, &invocation.assets);
             }
         }
         let fits = |snapshot: &&Snapshot| snapshot.key.as_ref() == Some(&key);

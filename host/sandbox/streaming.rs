@@ -7,8 +7,20 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use compute_world::limits::Limits;
+use compute_world::world::WorldSettings;
+
 /// Maximum bytes of a run that are streamed: a long text.
 pub const STREAMED_BYTES_MAX: usize = 1 << 20;
+
+/// Returns the bytes of a run that are streamed. The output `changes` is streamed whole, as the
+/// transcript of both standard streams.
+pub fn streamed_bytes_max(world: &WorldSettings, limits: &Limits) -> usize {
+    match world.output.is_changes() {
+        true => usize::try_from(limits.output_bytes).unwrap_or(usize::MAX),
+        false => STREAMED_BYTES_MAX,
+    }
+}
 
 /// Gets each new part of an output.
 pub type OutputListener = Arc<dyn Fn(&[u8]) + Send + Sync>;
@@ -31,17 +43,18 @@ pub fn with_listener<T>(listener: Option<OutputListener>, run: impl FnOnce() -> 
 pub struct OutputStream {
     listener: OutputListener,
     bytes: usize,
+    bytes_max: usize,
 }
 
 impl OutputStream {
     /// Returns `None` if the next guest on this thread has no listener.
-    pub fn of_next_guest() -> Option<Self> {
-        Some(Self { listener: NEXT.take()?, bytes: 0 })
+    pub fn of_next_guest(bytes_max: usize) -> Option<Self> {
+        Some(Self { listener: NEXT.take()?, bytes: 0, bytes_max })
     }
 
     /// Passes on what is new in `output`.
     pub fn flush(&mut self, output: &[u8]) {
-        let end = output.len().min(STREAMED_BYTES_MAX);
+        let end = output.len().min(self.bytes_max);
         if end > self.bytes {
             (self.listener)(&output[self.bytes..end]);
             self.bytes = end;
@@ -60,7 +73,8 @@ mod tests {
         let streamed = Arc::new(Mutex::new(Vec::new()));
         let all = streamed.clone();
         let listener: OutputListener = Arc::new(move |part: &[u8]| all.lock().push(part.to_vec()));
-        let output = with_listener(Some(listener), OutputStream::of_next_guest);
+        let output =
+            with_listener(Some(listener), || OutputStream::of_next_guest(STREAMED_BYTES_MAX));
         let mut output = output.expect("a listener");
         for text in ["", "a", "a", "abc"] {
             output.flush(text.as_bytes());
@@ -68,6 +82,6 @@ mod tests {
         output.flush(&vec![0; 2 * STREAMED_BYTES_MAX]);
         let lengths: Vec<usize> = streamed.lock().iter().map(Vec::len).collect();
         assert_eq!(lengths, [1, 2, STREAMED_BYTES_MAX - 3]);
-        assert!(OutputStream::of_next_guest().is_none(), "the listener had one guest");
+        assert!(OutputStream::of_next_guest(1).is_none(), "the listener had one guest");
     }
 }

@@ -38,7 +38,6 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query;
 use compute_interface::schema::{BinarySchema, NameSchema};
 use compute_jobs::job::JobSpec;
-use compute_sandbox::OutputSource;
 use compute_tasks::queue::{NewTask, TaskId};
 use compute_tasks::routes::remedy::Remedies;
 use compute_tasks::routes::schema::SliceFormSchema;
@@ -159,8 +158,8 @@ impl SplitHead {
         }
         let (map, options) = self.map.with_body(args, assets);
         check_tree(&map.settings)?;
-        if options.id.is_some() || map.settings.world.output == OutputSource::Tree {
-            let detail = "a job of many parts has neither `id` nor `output=tree`";
+        if options.id.is_some() || map.settings.world.output.is_tree() {
+            let detail = "a job of many parts has neither `id` nor `output=tree`, nor `changes`";
             return Err(HttpProblem::malformed(detail));
         }
         Ok(SplitOrder { cut: self.cut, map, reduce: self.reduce, options })

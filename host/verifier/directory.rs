@@ -195,7 +195,7 @@ impl ProofDirectory {
             let own =
                 namesake.filter(|it| found.contains(it)).or_else(|| found.iter().find(is_own));
             let file = own.or(found.first()).with_context(|| {
-                let or = if self.filter.is_given() {
+                let or = if self.filter.needs_inputs() {
                     ", or remove the results of excluded ones"
                 } else {
                     ""

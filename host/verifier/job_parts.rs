@@ -9,14 +9,15 @@ use anyhow::ensure;
 use parking_lot::Mutex;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
-use crate::files::{has_extension, walk};
+use crate::files::has_extension;
 use crate::report::fault;
 use compute_agents::known::KnownProgram;
 use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
 use compute_files::assets::{open_asset, read_asset};
 use compute_files::job_inputs::JobInputArgs;
-use compute_files::tree;
+use compute_files::project::{GuestDirectory, Project};
+use compute_files::{PackedDirectory, tree};
 use compute_jobs::job::{
     Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, limits_of,
 };
@@ -41,6 +42,8 @@ pub struct GivenParts {
     /// The modules as the command line spells them.
     pub module_names: Vec<PathBuf>,
     pub inputs: JobInputArgs,
+    /// The directories of `node exec`, in place of a root among the inputs.
+    pub directories: Vec<GuestDirectory>,
     pub script: Option<PathBuf>,
     pub model: Option<PathBuf>,
     /// A bill has all kinds of work, so each part describes only the jobs that name its digest.
@@ -63,6 +66,8 @@ pub struct JobParts {
     runtimes: Vec<(String, StoredRuntime)>,
     /// Each file is read once, for any number of jobs.
     opened: Mutex<HashMap<PathBuf, Asset>>,
+    /// The user's root tree, and the files that it has.
+    root: Mutex<Option<(Asset, Vec<PathBuf>)>>,
     guests: Mutex<HashMap<Digest, NamedGuest>>,
 }
 
@@ -84,22 +89,23 @@ impl JobParts {
             runtimes: known.chain(stored).collect(),
             trees,
             opened: Mutex::default(),
+            root: Mutex::default(),
         })
     }
 
     /// Opens the user's files, and checks that the proof is of the job that the options describe.
     pub(crate) fn compare(&self, evidence: &Evidence) -> Result<(), Verdict> {
         match evidence.jobs.first().filter(|_| self.given.is_for_bill) {
-            Some(first) => self.open_for_bill(first.proof.job()).map_err(fault)?,
+            Some(first) => self.open_for_bill(evidence, first.proof.job()).map_err(fault)?,
             None => self.compare_options(evidence)?,
         }
         let unknown = |job: &ClaimedJob| Some(job.name_in(self.unknown_program(job)?));
         evidence.jobs.iter().find_map(unknown).map_or(Ok(()), Err)
     }
 
-    fn open_for_bill(&self, job: &Job) -> anyhow::Result<()> {
+    fn open_for_bill(&self, evidence: &Evidence, job: &Job) -> anyhow::Result<()> {
         if !job.assets.is_empty() {
-            self.given_assets(job)?;
+            self.given_assets(evidence, job)?;
         }
         let runs_model = [&ONNX, &LANGUAGE].iter().any(|it| it.has_version(&job.module));
         let models = self.given.models_of_bill.iter().filter(|_| runs_model);
@@ -118,7 +124,11 @@ impl JobParts {
             let why = format!("the proof names the module {module}, and this is {unused}");
             return other(format!("{why}; {COMPARE_WITH_RESULTS}"));
         }
-        let assets = self.given_assets(first).map_err(fault)?;
+        if first.world.settings().is_process() && self.options(first).has_script() {
+            let remedy = "omit the script, and give its --dir, or `--asset NAME=FILE`";
+            return other(format!("a script of `node exec` is one of the guest's files; {remedy}"));
+        }
+        let assets = self.given_assets(evidence, first).map_err(fault)?;
         for (name, digest) in &assets {
             let is_given = |(own, it): (&str, _)| it == *digest && (own == name || own.is_empty());
             if !jobs().flat_map(assets_of).any(is_given) {
@@ -184,7 +194,7 @@ impl JobParts {
                     self.given.modules.iter().any(|guest| guest.digest == *digest)
                         || self.reader.stored().contains(digest)
                 }
-                false => self.given.inputs.has_root(),
+                false => self.given.inputs.root().is_some() || !self.given.directories.is_empty(),
             };
             !is_own && self.packed.contains_key(digest)
         };
@@ -238,18 +248,47 @@ impl JobParts {
         options
     }
 
-    fn given_assets(&self, job: &Job) -> anyhow::Result<Vec<(String, Digest)>> {
-        let root = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, digest)| digest);
+    fn given_assets(
+        &self,
+        evidence: &Evidence,
+        job: &Job,
+    ) -> anyhow::Result<Vec<(String, Digest)>> {
         let model = self.given.model.as_ref().map(|model| self.model_assets(model, job));
         let mut assets = model.transpose()?.unwrap_or_default();
-        for (name, path) in self.options(job).assets() {
-            let asset = self.open(path, || match name {
-                ROOT_TREE => Ok(Asset::new(tree::read(path, root)?.into_bytes())),
-                _ => open_asset(name, path),
-            })?;
-            assets.push((name.to_owned(), asset.digest()));
+        let options = self.options(job);
+        let mut root = None;
+        for (name, path) in options.assets() {
+            if name == ROOT_TREE {
+                root = Some(path);
+            } else {
+                assets
+                    .push((name.to_owned(), self.open(path, || open_asset(name, path))?.digest()));
+            }
         }
+        let root = self.open_root(root, &evidence.files.proof, job)?;
+        assets.extend(root.map(|digest| (ROOT_TREE.to_owned(), digest)));
         Ok(assets)
+    }
+
+    /// Reads the user's root tree once, as the run of the first proof has read it.
+    fn open_root(
+        &self,
+        root: Option<&Path>,
+        proof: &Path,
+        job: &Job,
+    ) -> anyhow::Result<Option<Digest>> {
+        let mut opened = self.root.lock();
+        if opened.is_none() {
+            let named = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, it)| it);
+            let filter = self.given.inputs.tree_filter.clone().unwrap_or_default();
+            let PackedDirectory { archive, sources } = match (root, &self.given.directories[..]) {
+                (Some(root), _) => tree::read_for_proof(root, &filter, proof, named)?,
+                (None, []) => return Ok(None),
+                (None, directories) => Project::read_for_proof(directories, &filter, proof, named)?,
+            };
+            *opened = Some((Asset::new(archive), sources));
+        }
+        Ok(opened.as_ref().map(|(tree, _)| tree.digest()))
     }
 
     /// Opens the files of a model. Earlier releases passed fewer files, so a proof with an
@@ -297,6 +336,9 @@ impl JobParts {
         empty
             .or_else(|| evidence.texts.get(digest).cloned())
             .or_else(|| self.opened.lock().values().find(|it| it.digest() == *digest).cloned())
+            .or_else(|| {
+                Some(self.root.lock().as_ref()?.0.clone()).filter(|it| it.digest() == *digest)
+            })
             .or_else(|| self.packed.get(digest).and_then(packed))
             .or_else(|| self.trees.asset_of(digest))
             .or_else(|| self.models.asset_of(digest))
@@ -304,23 +346,18 @@ impl JobParts {
     }
 
     /// Returns the user's files that have the part with this digest. A tree has all its entries.
-    pub(crate) fn sources_of(&self, digest: &Digest) -> anyhow::Result<Vec<PathBuf>> {
+    pub(crate) fn sources_of(&self, digest: &Digest) -> Vec<PathBuf> {
+        if let Some((_, sources)) = self.root.lock().as_ref().filter(|it| it.0.digest() == *digest)
+        {
+            return sources.clone();
+        }
         let GivenParts { modules, module_names, .. } = &self.given;
         let opened = self.opened.lock();
         let assets = opened.iter().map(|(path, asset)| (path, asset.digest()));
         let modules = module_names.iter().zip(modules.iter().map(|guest| guest.digest));
-        let mut sources = Vec::new();
-        for (path, _) in assets.chain(modules).filter(|(_, it)| it == digest) {
-            if path.is_dir() {
-                let entries = walk(path)?.into_iter().filter(|(_, kind)| !kind.is_symlink());
-                sources.extend(entries.map(|(name, _)| path.join(name)));
-            }
-            // A module or a model can be named as a stored one.
-            if path.exists() && self.models.asset_at(path).is_none() {
-                sources.push(path.clone());
-            }
-        }
-        Ok(sources)
+        let paths = assets.chain(modules).filter(|(_, it)| it == digest).map(|(path, _)| path);
+        // A module or a model can be named as a stored one.
+        paths.filter(|it| it.exists() && self.models.asset_at(it).is_none()).cloned().collect()
     }
 
     /// Returns whether a part is in the proof or its pack, or is one that anybody can get.
@@ -357,6 +394,14 @@ impl JobParts {
         let given = options.joined();
         let may_be_other = given.is_empty() || self.given.is_for_bill;
         let mut candidates = vec![given.clone()];
+        if job.world.settings().is_process() {
+            // The arguments of a process begin with the name of its module.
+            for name in self.given.module_names.iter().filter_map(|path| path.file_name()) {
+                let mut named = options.clone();
+                named.prepend_arg(&name.to_string_lossy());
+                candidates.push(named.joined());
+            }
+        }
         if let Some((_, runtime)) = self.runtime_of(job) {
             runtime.script_args(&job.world.output).rev().for_each(|arg| options.prepend_arg(arg));
             candidates.push(options.joined());
@@ -392,6 +437,9 @@ impl JobParts {
                 return Verdict::Unverifiable(why.into());
             }
             (ROOT_TREE, Some((runtime, _)), _) => format!("`node module get {runtime}` fetches it"),
+            (ROOT_TREE, None, _) if job.world.settings().is_process() => {
+                "these are the directories of `node exec`; name them by the same --dir".into()
+            }
             (ROOT_TREE, None, _) => "these are the program's files; name them by --root".into(),
             (.., Some(model)) => {
                 let why =

@@ -18,8 +18,9 @@ use super::invocation::Invocation;
 use super::memory::{GuestMemory, pieces};
 use super::outcome::Outcome;
 use super::remarks::MetLimits;
+use super::streams::StandardStream;
 use super::trace::Tracer;
-use super::world::{OutputSource, SCRIPT_ASSET, World, WorldStart};
+use super::world::{OutputSource, SCRIPT_ASSET, WITHHELD_INPUT, World, WorldStart};
 use crate::digest::{Digest, Hasher};
 use crate::limits::Limits;
 use compute_matmul::convolution::ConvolutionOutputs;
@@ -86,6 +87,14 @@ impl HostState {
         self.assets.get(index).map(|asset| asset.bytes().len() as u64)
     }
 
+    /// Returns the arguments without the name of the program, with which those of a process begin.
+    fn args_after_name(&self) -> &[u8] {
+        match self.world_start.settings.is_process() {
+            true => self.args.splitn(2, |byte| *byte == 0).nth(1).unwrap_or_default(),
+            false => &self.args,
+        }
+    }
+
     /// Charges the gas of the run's start, and returns the state that the guest begins with.
     pub fn start(&mut self, gas: u64) -> HostResult<i64> {
         self.gas_meter.check_interrupt()?;
@@ -108,8 +117,15 @@ impl HostState {
         let state = MeterState::from_i64(state);
         let charged = self.gas_meter.charged(state);
         let mut call = HostCall { memory, run: self, state };
-        let result = function(&mut call)?;
+        let result = function(&mut call);
         let state = call.state;
+        if self.input.is_known()
+            && self.world_start.settings.input_name == WITHHELD_INPUT
+            && matches!(result, Ok(_) | Err(HostInterrupt::Guest(_)))
+        {
+            return Err(Outcome::InputRange.into());
+        }
+        let result = result?;
         if let Some(tracer) = &mut self.tracer {
             let gas = self.gas_meter.charged(state) - charged;
             tracer.call(self.gas_meter.granted(), gas, name, arguments, result.number());
@@ -178,6 +194,9 @@ impl HostState {
 
     /// Returns the gas of a guest that has returned `code` or exited with it, and takes its output.
     pub fn finish(&mut self, code: i32, state: MeterState) -> HostResult<u64> {
+        if self.world_start.settings.output.is_changes() {
+            return self.finish_with_changes(state);
+        }
         let state = self.take_output(code, state)?;
         self.gas_meter.finish(state)
     }
@@ -268,13 +287,13 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn args_len(&mut self) -> HostResult<u64> {
         self.charge(0)?;
-        Ok(self.run.args.len() as u64)
+        Ok(self.run.args_after_name().len() as u64)
     }
 
     pub fn args_read(&mut self, dst: u32, offset: u64, len: u32) -> HostResult<u32> {
         self.charge(len.into())?;
         let target = self.memory.part(dst, len.into())?;
-        copy(&self.run.args, offset, &mut *self.memory, target, &self.run.gas_meter)
+        copy(self.run.args_after_name(), offset, &mut *self.memory, target, &self.run.gas_meter)
     }
 
     /// Returns the length of an asset, or -1 if the job has no asset with this index. So a guest
@@ -295,6 +314,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn output_write(&mut self, ptr: u32, len: u32) -> HostResult<()> {
         self.charge_gas(output_gas(len.into()))?;
         let source = self.memory.part(ptr, len.into())?;
+        if self.run.world_start.settings.output.is_changes() {
+            return self.append_to_stream(StandardStream::Output, source);
+        }
         if self.run.world_start.settings.output != OutputSource::Stdout {
             return self.append_log(source);
         }

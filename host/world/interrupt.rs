@@ -61,7 +61,9 @@ pub enum HostFailure {
     Deadline {
         log: Vec<u8>,
     },
-    Cancelled,
+    Cancelled {
+        log: Vec<u8>,
+    },
     BeyondClaim(ClaimedAmount),
 }
 

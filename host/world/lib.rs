@@ -37,6 +37,8 @@ pub mod memory;
 pub mod asset;
 // Input, and the price of reading it.
 pub mod input;
+// The standard streams as one transcript.
+pub mod streams;
 // Files, clock and random bytes of a run.
 pub mod world;
 // Ways to raise a limit, as messages name them.
@@ -56,7 +58,7 @@ mod convolution;
 // Transformer decoders, as a host function.
 mod decoder;
 // WASI, as host functions.
-mod wasi;
+pub mod wasi;
 // The host functions, bound to an engine.
 pub mod host_functions;
 // One run, on any engine.

@@ -90,6 +90,7 @@ pub fn remark_on(outcome: Outcome, limits: &Limits) -> Option<String> {
 /// Returns the line about the written files that a run loses.
 pub(crate) fn on_unkept_files(world: &World, outcome: Outcome) -> Option<String> {
     match outcome {
+        _ if world.start.settings.output.is_changes() => return None,
         Outcome::Done => {}
         // A checker writes its report, and exits with 1. A tree may just be incomplete.
         Outcome::Failed(_) if world.start.settings.output != OutputSource::Tree => {}
@@ -99,6 +100,8 @@ pub(crate) fn on_unkept_files(world: &World, outcome: Outcome) -> Option<String>
     let first = paths.first()?;
     let remedy = if paths.len() > 1 && paths.iter().all(|path| path.starts_with("/out/")) {
         "`--output-from tree` keeps all of /out".to_owned()
+    } else if paths.len() > 1 {
+        "`--output-from changes` keeps them".to_owned()
     } else {
         format!("`--output-from file:{first}` keeps that file")
     };

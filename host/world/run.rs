@@ -161,6 +161,10 @@ impl<M> StoreData<M> {
 
     /// Returns the result of a run that returned a code and used so much gas, or was interrupted.
     fn end(mut self, end: Result<(i32, u64), HostInterrupt>) -> Result<GuestEnd, HostFailure> {
+        let is_stopped = matches!(end, Err(HostInterrupt::Guest(_)));
+        if is_stopped && self.run.world_start.settings.output.is_changes() {
+            self.run.keep_only_streams().map_err(|_| HostFailure::HostMemory)?;
+        }
         let (outcome, gas) = match end {
             Ok((0, gas)) => (Outcome::Done, gas),
             Ok((code, gas)) => (Outcome::Failed(code), gas),
@@ -171,11 +175,14 @@ impl<M> StoreData<M> {
             }
             Err(HostInterrupt::Input(error)) => return Err(HostFailure::Input(error)),
             Err(HostInterrupt::HostMemory) => return Err(HostFailure::HostMemory),
-            Err(HostInterrupt::Deadline) => {
+            Err(early @ (HostInterrupt::Deadline | HostInterrupt::Cancelled)) => {
                 let HostState { log, limits, met, .. } = self.run;
-                return Err(HostFailure::Deadline { log: remarks::at_timeout(log, &limits, &met) });
+                let log = remarks::at_timeout(log, &limits, &met);
+                return Err(match early {
+                    HostInterrupt::Deadline => HostFailure::Deadline { log },
+                    _ => HostFailure::Cancelled { log },
+                });
             }
-            Err(HostInterrupt::Cancelled) => return Err(HostFailure::Cancelled),
             Err(HostInterrupt::BeyondClaim(amount)) => {
                 return Err(HostFailure::BeyondClaim(amount));
             }

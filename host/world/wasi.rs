@@ -6,4 +6,6 @@ mod files;
 mod transfer;
 mod paths;
 mod poll;
+mod root;
 mod trees;
+pub mod changes;

@@ -7,28 +7,31 @@ mod directory;
 mod tree;
 mod archive;
 mod changes;
+mod builder;
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
-pub use self::changes::{FileChange, TooManyChanges};
+pub(crate) use self::builder::{WorldBuilder, names};
+pub use self::changes::{FileChange, FirstFiles, TooManyChanges};
 pub(crate) use self::directory::{ContentKind, Directory, Inode};
 pub use self::errno::{Errno, errno_of, no_result};
 pub(crate) use self::errno::{WasiFailure, WasiResult};
 pub(crate) use self::file_bytes::FileBytes;
-pub(crate) use self::tree::NODES_MAX;
-pub use self::tree::{Content, FILE_BYTES_MAX, Files, ROOT};
+pub use self::tree::{Content, FILE_BYTES_MAX, Files, NODES_MAX, ROOT};
 pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
 pub use compute_primitives::settings::{
-    DEFAULT_INPUT_NAME, NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, WorldSettings,
-    has_input_alias, is_asset_name, is_file_name, without_input_alias,
+    DEFAULT_INPUT_NAME, NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, STANDARD_INPUT,
+    WITHHELD_INPUT, WorldSettings, has_input_alias, is_asset_name, is_file_name, is_input_name,
+    without_input_alias,
 };
 pub use compute_primitives::version::WorldVersion;
 
 use crate::asset::Asset;
 use crate::digest::Digest;
+use crate::streams::StandardStream;
 
 /// Most open descriptors.
 pub(crate) const DESCRIPTORS_MAX: usize = 1_024;
@@ -38,6 +41,9 @@ pub(crate) const PREOPENED: u32 = 3;
 
 /// The directory `/in`, which is created first.
 const INPUT_DIRECTORY: Inode = ROOT + 1;
+
+/// The directory with the assets of a process. Projects have their own `assets`.
+pub const PROCESS_ASSETS: &str = ".assets";
 
 /// Time that passes with each reading of a clock, in nanoseconds.
 const TICK_NS: u64 = 1_000;
@@ -54,6 +60,12 @@ pub struct WorldStart {
 }
 
 impl WorldStart {
+    /// Returns the root tree among the assets of the job.
+    #[doc(hidden)]
+    pub fn root_among<'a>(&self, assets: &'a [Asset]) -> Option<&'a Asset> {
+        assets.get(self.settings.asset_names.iter().position(|name| name == ROOT_TREE)?)
+    }
+
     /// Returns the random bytes of the run.
     fn random(&self) -> blake3::OutputReader {
         let key = match (self.settings.seed, self.random_key) {
@@ -159,7 +171,10 @@ impl World {
     #[must_use]
     pub fn of_job(&self, start: WorldStart) -> Self {
         let mut world = Self { start, random: None, ..self.clone() };
-        if let Content::Directory(directory) = &mut world.files.node_mut(INPUT_DIRECTORY).content {
+        if !world.start.settings.is_process()
+            && let Content::Directory(directory) =
+                &mut world.files.node_mut(INPUT_DIRECTORY).content
+        {
             directory.rename_first(world.start.settings.input_name.as_bytes());
         }
         world
@@ -172,40 +187,26 @@ impl World {
     }
 
     /// Gives a deserialized world the root tree among the assets of its job.
-    pub fn attach(&mut self, settings: &WorldSettings, assets: &[Asset]) {
-        let root = settings.asset_names.iter().zip(assets).find(|(name, _)| *name == ROOT_TREE);
-        if let Some((_, root)) = root {
+    pub fn attach(&mut self, start: &WorldStart, assets: &[Asset]) {
+        if let Some(root) = start.root_among(assets) {
             self.files.attach(root.bytes());
         }
     }
 
     /// Creates the first files and descriptors.
     fn fill(&mut self, assets: usize, now: u64) -> Result<(), Errno> {
-        let settings = self.start.settings.clone();
-        let directory = self.files.create_directory(ROOT, b"in", now)?;
-        let input =
-            self.files.create(directory, settings.input_name.as_bytes(), Content::Input, now)?;
-        let directory = self.files.create_directory(ROOT, b"assets", now)?;
-        for index in 0..assets {
-            let number = index.to_string();
-            let name = settings.asset_names.get(index).unwrap_or(&number);
-            if name != ROOT_TREE {
-                let _ = self.files.create(directory, name.as_bytes(), Content::Asset(index), now);
-            }
-        }
-        self.files.make_read_only(directory);
-        let out = self.files.create_directory(ROOT, b"out", now)?;
-        self.files.create_directory(ROOT, b"tmp", now)?;
-        if has_input_alias(&settings.asset_names) {
-            self.add_aliases(input, out, now)?;
-        }
-        self.files.make_read_only(INPUT_DIRECTORY);
-        let stdout = match settings.output {
-            OutputSource::Stdout => Content::Output,
-            OutputSource::File(_) | OutputSource::Tree => Content::Log,
+        let input = match self.start.settings.is_process() {
+            true => self.files.create_stream(Content::Input, now),
+            false => self.add_directories(assets, now)?,
         };
-        let stdout = self.files.create_stream(stdout, now);
-        let stderr = self.files.create_stream(Content::Log, now);
+        let streams = match &self.start.settings.output {
+            source if source.is_changes() => {
+                [StandardStream::Output, StandardStream::Error].map(Content::Pipe)
+            }
+            OutputSource::Stdout => [Content::Output, Content::Log],
+            OutputSource::File(_) | OutputSource::Tree => [Content::Log, Content::Log],
+        };
+        let [stdout, stderr] = streams.map(|content| self.files.create_stream(content, now));
         for (inode, can_read, can_write) in [
             (input, true, false),
             (stdout, false, true),
@@ -217,25 +218,45 @@ impl World {
         Ok(())
     }
 
+    /// Adds `/in`, `/assets`, `/out` and `/tmp`, and returns the input.
+    fn add_directories(&mut self, assets: usize, now: u64) -> Result<Inode, Errno> {
+        let settings = self.start.settings.clone();
+        let directory = self.files.create_directory(ROOT, b"in", now)?;
+        let input =
+            self.files.create(directory, settings.input_name.as_bytes(), Content::Input, now)?;
+        self.add_assets("assets", assets, now)?;
+        let out = self.files.create_directory(ROOT, b"out", now)?;
+        self.files.create_directory(ROOT, b"tmp", now)?;
+        if has_input_alias(&settings.asset_names) {
+            self.add_aliases(input, out, now)?;
+        }
+        self.files.make_read_only(INPUT_DIRECTORY);
+        Ok(input)
+    }
+
+    fn add_assets(&mut self, name: &str, assets: usize, now: u64) -> Result<(), Errno> {
+        let directory = self.files.create_directory(ROOT, name.as_bytes(), now)?;
+        for index in 0..assets {
+            let number = index.to_string();
+            let name = self.start.settings.asset_names.get(index).unwrap_or(&number);
+            if name != ROOT_TREE {
+                let _ = self.files.create(directory, name.as_bytes(), Content::Asset(index), now);
+            }
+        }
+        self.files.make_read_only(directory);
+        Ok(())
+    }
+
     /// Adds `/in/slice`, and the link to it that a runtime creates in `/out` for a listed input.
     fn add_aliases(&mut self, input: Inode, out: Inode, now: u64) -> Result<(), Errno> {
         let name = DEFAULT_INPUT_NAME.as_bytes();
         if self.start.settings.input_name != DEFAULT_INPUT_NAME {
             self.files.link(INPUT_DIRECTORY, name, input, now)?;
-            self.files.directory_mut(INPUT_DIRECTORY)?.unlist(name);
+            self.files.unlist(INPUT_DIRECTORY, name);
         }
         self.files.create(out, name, Content::Link([b"../in/", name].concat().into()), now)?;
-        self.files.directory_mut(out)?.unlist(name);
+        self.files.unlist(out, name);
         Ok(())
-    }
-
-    /// Creates the devices, except where the tree of the job has something else.
-    pub(crate) fn add_devices(&mut self) {
-        let now = self.now();
-        let Ok(directory) = self.files.enter_directory(ROOT, b"dev", now) else { return };
-        for (name, content) in [("null", Content::Null), ("urandom", Content::Random)] {
-            let _ = self.files.create(directory, name.as_bytes(), content, now);
-        }
     }
 
     /// Returns the real-time clock, in nanoseconds since 1970, without letting time pass.

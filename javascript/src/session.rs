@@ -21,7 +21,7 @@ use compute_world::invocation::Invocation;
 use compute_world::limits::Limits;
 use compute_world::outcome::Outcome;
 use compute_world::run::{Execution, GuestEnd, RunFailure, StoreData};
-use compute_world::world::{OutputSource, WorldSettings, WorldStart};
+use compute_world::world::{WorldSettings, WorldStart};
 use serde_json::{Value, json};
 
 use super::files::{Files, Placed, place_in_tree};
@@ -314,7 +314,7 @@ pub fn is_reference(job: &Job) -> bool {
 
 /// Returns whether the output is an archive of several files.
 fn is_tree(claim: &Claim) -> bool {
-    claim.job().world.output == OutputSource::Tree.to_string()
+    claim.job().world.has_tree_as_output()
 }
 
 /// The verdict on a proof whose files are not all there.

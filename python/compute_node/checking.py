@@ -112,7 +112,9 @@ def is_output(output: Source | Mapping[str, Source], proof: AnyProof) -> bool:
     if isinstance(proof, SplitProof) and job["job.world.output"] == "tree":
         return proof.has_reduced() and is_output(output, JobProof(job))
     is_done = isinstance(proof, JobProof) and proof.outcome == "done"
-    is_tree = is_done and job["job.world.output"] == "tree"
+    # A guest that has failed leaves no tree, but it has its changes.
+    source: str = job["job.world.output"]
+    is_tree = (is_done and source == "tree") or source == "changes"
     if isinstance(output, (str, os.PathLike)) and os.path.isdir(output):
         files = files_in(output) if is_tree else None
         return files is not None and is_output(files, proof)

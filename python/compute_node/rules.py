@@ -17,6 +17,8 @@ PROFILES = (
 WORKLOADS = ("transcode", "inference", "module")
 # A setting that follows the names of all assets: docs/wasi.md.
 INPUT_ALIAS = "/in/slice"
+# The names of the input that select the world of a process: docs/wasi.md.
+PROCESS_INPUTS = ("/dev/stdin", "/dev/stdin/withheld")
 EMPTY = digest(b"").hex()
 # The fields of a module's job for which no option is given.
 PLAIN_JOB: Fields = {
@@ -69,7 +71,9 @@ def contradiction(proof: Fields) -> str | None:
     lacked_memory, was_stopped = code == "memory_limit", code not in ("done", "failed")
     is_known = code in OUTCOMES if failure is None else code == "failed" and failure != 0
     id_fits = 0 < len(proof["slice_id"]) <= ID_BYTES_MAX and is_plain(proof["slice_id"], "!")
-    are_names = is_output(world["output"]) and all(map(is_file_name, [world["input_name"], *names]))
+    if world["input_name"] not in PROCESS_INPUTS:
+        names.append(world["input_name"])
+    are_names = is_output(world["output"]) and all(map(is_file_name, names))
     is_whole = gas == limits["gas"] or gas % QUANTUM == 0 or job["profile"] not in PROFILES
     rules = [
         (id_fits, "its slice id is invalid"),
@@ -120,7 +124,7 @@ def is_file_name(name: str) -> bool:
 
 def is_output(output: str) -> bool:
     if not output.startswith("file:"):
-        return output in ("stdout", "tree")
+        return output in ("stdout", "tree", "changes")
     name = output[len("file:") :]
     if not name.startswith("/"):
         return is_file_name(name)

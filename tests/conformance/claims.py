@@ -48,7 +48,7 @@ SEPARATE_FILES = PAGE | {Flaw.NO_OUTPUT: CONFIRMED | UNDECIDED}
 
 PLAIN_JOBS = ["bytes", "no-output", "failed"]
 BUILT_IN = ["conversion", "completion", "video"]
-WITH_PAGE = [*PLAIN_JOBS, "tree", *BUILT_IN]
+WITH_PAGE = [*PLAIN_JOBS, "tree", "changes", *BUILT_IN]
 WITH_PROOF_FILE = [*WITH_PAGE, "split", "reduced", "reduced-tree"]
 
 
@@ -69,7 +69,7 @@ CLAIMS = [
     Claim("python", "loose", WITH_PROOF_FILE, DIGESTS),
     Claim("client", "loose", ["bytes", "no-output"], ORDER),
     Claim("example", "loose", PLAIN_JOBS, RERUN),
-    Claim("javascript", "loose", [*PLAIN_JOBS, "tree"], SEPARATE_FILES),
+    Claim("javascript", "loose", [*PLAIN_JOBS, "tree", "changes"], SEPARATE_FILES),
     Claim("javascript", "pack", WITH_PROOF_FILE, PACK),
     Claim("page", "page", WITH_PAGE, SEPARATE_FILES),
     Claim("page", "pack", WITH_PROOF_FILE, PACK),

@@ -96,7 +96,7 @@ def forge_completion(files: Files) -> Files:
 
 
 def forge_tree(files: Files) -> Files:
-    forged = {f"{OUTPUT}/stdout": flip(files[f"{OUTPUT}/stdout"])}
+    forged = {name: flip(data) for name, data in below(files, OUTPUT).items() if name.endswith("/stdout")}
     tree = {name.removeprefix(f"{OUTPUT}/"): data for name, data in below(files | forged, OUTPUT).items()}
     return forged | {PROOF: sign_tree(files[PROOF], tree)}
 

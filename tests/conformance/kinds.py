@@ -126,6 +126,11 @@ KINDS = {
         forgery.forge_tree,
         places=(f"{OUTPUT}/added", f"{OUTPUT}/files/.added"),
     ),
+    "changes": Kind(
+        lambda order: order.job("tree", "--output-from=changes"),
+        forgery.forge_tree,
+        places=(f"{OUTPUT}/stdout", f"{OUTPUT}/removed/added"),
+    ),
     "no-output": Kind(lambda order: order.job("silent"), places=(OUTPUT,)),
     "failed": Kind(lambda order: order.job("echo", "--gas=100"), places=(OUTPUT, f"{OUTPUT}/added")),
     "conversion": Kind(Order.conversion, forgery.forge_conversion, input="input/data.bmp"),

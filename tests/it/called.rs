@@ -102,7 +102,7 @@ fn command_lines_of_nodejs_go_to_the_next_node() {
     run("--version").is(0, concat!("node ", env!("CARGO_PKG_VERSION"), "\n"), "");
     for (line, message) in [
         ("comptue run", "'comptue'"),
-        ("compute run -e", "'-e'"),
+        ("compute run -p", "'-p'"),
         ("compute nothing.js", "'nothing.js'"),
     ] {
         let ran = run(line);

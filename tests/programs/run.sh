@@ -6,11 +6,12 @@
 #   tests/programs/run.sh NODE PROGRAMS throws [--modules N]
 #   tests/programs/run.sh NODE PROGRAMS atomics [--modules N]
 #   tests/programs/run.sh NODE PROGRAMS built
+#   tests/programs/run.sh NODE PROGRAMS tools
 set -euo pipefail
 node=$1 programs=$2 script=compare
 shift 2
 case "${1:-}" in
-    measure | calls | throws | atomics | built)
+    measure | calls | throws | atomics | built | tools)
         script=$1
         shift
         ;;

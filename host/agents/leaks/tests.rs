@@ -5,6 +5,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::listing::Lister;
+use compute_write_back::GuestView as _;
 
 fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();

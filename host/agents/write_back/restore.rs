@@ -6,9 +6,7 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, ensure};
 use serde::Serialize;
 
-use super::access::SHARED_BITS;
-use super::plan::{NewContents, PathChange, PlanPurpose, WritePlan, as_other_kind, parents};
-use super::refusal::{WriteRefusal, first_of};
+use super::plan::{PlanPurpose, RecordedPlan, former_copy};
 use crate::journal::{CHANGES, Journal};
 use crate::listing::FileListing;
 use crate::workspace::Workspace;
@@ -16,6 +14,9 @@ use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_base::time::unix_ms;
 use compute_view::session::{StepFile, StepHead, is_visible_path};
+use compute_write_back::{
+    NewContents, PathChange, SHARED_BITS, WritePlan, WriteRefusal, as_other_kind, first_of, parents,
+};
 
 #[derive(Serialize)]
 pub struct RestoreReport {
@@ -50,7 +51,7 @@ pub fn restore_files(directory: &Path, step: Option<u64>) -> anyhow::Result<Rest
     for number in (step.unwrap_or(1)..=last).rev() {
         let recorded = workspace.journal.step(number).context(format!("step {number}"))?;
         let Some(output) = recorded.output() else { continue };
-        let plan = WritePlan::of_step(number, &recorded.head, &output);
+        let plan = RecordedPlan::of_step(number, &recorded.head, &output);
         wanted.extend(workspace.inverse_of(number, plan, &recorded.head)?);
         if step.is_none() && !wanted.is_empty() {
             first = Some(number);
@@ -74,14 +75,16 @@ impl Workspace {
     pub(super) fn inverse_of(
         &self,
         number: u64,
-        derived: WritePlan,
+        derived: RecordedPlan,
         head: &StepHead,
     ) -> anyhow::Result<PathChanges> {
         let plan = Journal::read_record(&self.journal.path(number, CHANGES))?.unwrap_or(derived);
         let times: HashMap<_, _> =
             head.files.iter().map(|it| (&it.path, it.modified_unix_ms)).collect();
         let mut inverse = PathChanges::new();
-        for (path, change) in plan.changes.into_iter().filter(|(path, _)| is_visible_path(path)) {
+        for (path, change) in
+            plan.plan.changes.into_iter().filter(|(path, _)| is_visible_path(path))
+        {
             if change.before != change.after || change.access != change.former_access {
                 let former = PathChange {
                     after: change.before,
@@ -111,7 +114,7 @@ impl Workspace {
         }
         obstacles
             .into_result()
-            .and_then(|()| self.prepare(&mut plan, &FileListing::default(), &contents))
+            .and_then(|()| self.prepare_recorded(&mut plan, &FileListing::default(), &contents))
             .map_err(|it| {
                 anyhow!("no file was changed: {}", Vec::from_iter(it.lines()).join(". "))
             })?;
@@ -125,7 +128,7 @@ impl Workspace {
         let files = plan.changed_files().map(|(path, change)| RestoredFile {
             path: path.clone(),
             removed: change.after.is_none(),
-            copy: change.former_copy(),
+            copy: former_copy(change),
         });
         Ok(files.collect())
     }
@@ -135,9 +138,8 @@ impl Workspace {
         &self,
         wanted: PathChanges,
         notes: &mut Vec<String>,
-    ) -> anyhow::Result<WritePlan> {
-        let mut plan =
-            WritePlan { purpose: PlanPurpose::UncommittedRestore, changes: wanted.clone() };
+    ) -> anyhow::Result<RecordedPlan> {
+        let mut plan = WritePlan { changes: wanted.clone() };
         let needed = wanted.iter().filter(|(_, it)| it.after.is_some());
         for parent in needed.flat_map(|(path, _)| parents(path)) {
             plan.changes.entry(parent.to_owned()).or_default().after = Some(Digest::of(b""));
@@ -171,6 +173,6 @@ impl Workspace {
             }
         }
         plan.changes.retain(|_, it| it.before != it.after || it.access != it.former_access);
-        Ok(plan)
+        Ok(RecordedPlan { purpose: PlanPurpose::UncommittedRestore, plan })
     }
 }

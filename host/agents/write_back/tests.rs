@@ -8,8 +8,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 
-use super::apply::POINTS_UNTIL_KILL;
 use super::*;
+use crate::workspace::POINTS_UNTIL_KILL;
 use compute_base::digest::Digest;
 use compute_view::session::is_visible_path;
 
@@ -124,7 +124,7 @@ impl SimulatedStep {
     }
 
     fn restore(&self) {
-        let plan = WritePlan::of_step(1, &self.head, &self.output());
+        let plan = RecordedPlan::of_step(1, &self.head, &self.output());
         let wanted = self.workspace.inverse_of(1, plan, &self.head).unwrap();
         self.workspace.restore(wanted, 1, &mut Vec::new()).unwrap();
     }

@@ -3,12 +3,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::check::database_of;
-use super::plan::WritePlan;
-use super::refusal::{WriteRefusal, first_of};
 use compute_base::digest::Digest;
 use compute_layout::paths::is_system_entry;
 use compute_view::session::{StepHead, StepOutput, is_visible_path};
+use compute_write_back::{WritePlan, WriteRefusal, database_of, first_of};
 
 const MOVED: &str = "has moved to a hidden name or out of the working directory, where it would \
     be lost; use a name without a leading dot within that directory";

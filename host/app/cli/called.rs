@@ -8,11 +8,12 @@ use std::path::PathBuf;
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _};
 use compute_base::program::{self, NODE, named};
+use compute_commands::EXEC_ERROR;
 use compute_commands::deferred::deferring;
 use compute_interface::terminal::{ExitStatus, print_error};
 
 use super::detached::DetachedValue;
-use super::{Cli, help, nodejs, suggestion, url_paths};
+use super::{Cli, habits, help, nodejs, suggestion, url_paths};
 
 /// Data directory of `node`, below the current one.
 const LOCAL_DATA: &str = "node-data";
@@ -35,15 +36,27 @@ pub fn parse() -> Cli {
     });
     if let Ok(Err(error)) = matches.as_ref().map(|matches| url_paths::refuse(NODE, matches)) {
         print_error("error", &error);
-        std::process::exit(ExitStatus::Error as i32);
+        std::process::exit(error_code().into());
     }
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     let parsed = parsed.unwrap_or_else(|mut error| {
-        nodejs::hand_over(&error);
-        suggestion::improve(&mut error, command);
-        error.exit()
+        if !habits::improve(&mut error, command) {
+            nodejs::hand_over(&error);
+            suggestion::improve(&mut error, command);
+        }
+        if !error.use_stderr() {
+            error.exit();
+        }
+        let _ = error.print();
+        std::process::exit(error_code().into())
     });
     Cli { detached, ..parsed }
+}
+
+/// Returns the exit code for an error of the node. Under `exec`, the usual one is a guest's.
+pub fn error_code() -> u8 {
+    let is_exec = habits::called_command().is_some_and(|(_, name)| name == "exec");
+    if is_exec { EXEC_ERROR } else { ExitStatus::Error as u8 }
 }
 
 fn without_empty_settings(command: Command) -> Command {
@@ -92,6 +105,9 @@ fn with_name(mut command: Command) -> Command {
     }
     if let Some(text) = command.get_after_help().map(renamed) {
         command = command.after_help(text);
+    }
+    if let Some(text) = command.get_after_long_help().map(renamed) {
+        command = command.after_long_help(text);
     }
     let with_name_in_help = |mut arg: Arg| {
         if let Some(text) = arg.get_help().map(renamed) {

@@ -3,7 +3,7 @@
 use clap::Command;
 
 /// Commands that come first, each with its own line.
-const MAIN: [&str; 5] = ["module", "run", "verify", "compare", "courier"];
+const MAIN: [&str; 6] = ["module", "run", "exec", "verify", "compare", "courier"];
 
 /// All other commands. A test checks that none is missing.
 const GROUPS: &str = "  \
@@ -20,7 +20,6 @@ Examples:
   node run guest.wasm data.txt --out results
   node verify results/data.txt.proof data.txt --module guest.wasm
   node compare guest.wasm port.wasm data.txt
-
 Exit codes: 0 done, 1 a guest or a check failed, 2 an error, 130 interrupted.";
 
 /// Replaces clap's list of commands, which has a line for each and no groups.

@@ -5,9 +5,7 @@ use std::env;
 
 use clap::error::{ContextKind, ContextValue};
 use clap::{Command, Error};
-
-/// A word may have one typo for this many letters.
-const LETTERS_PER_TYPO: usize = 3;
+use compute_base::text::nearest_word;
 
 /// Replaces the suggestions in an error about an unknown command. `define` returns all commands.
 pub fn improve(error: &mut Error, define: impl FnOnce() -> Command) {
@@ -23,9 +21,7 @@ pub fn improve(error: &mut Error, define: impl FnOnce() -> Command) {
     let is_offered = |command: &&Command| !command.is_hide_set() || command.has_subcommands();
     let offered = || parent.get_subcommands().filter(is_offered).map(Command::get_name);
 
-    let typos = |name: &&str| strsim::damerau_levenshtein(&typed, name);
-    let nearest = offered().min_by_key(typos);
-    let nearest = nearest.filter(|name| typos(name) <= typed.len() / LETTERS_PER_TYPO);
+    let nearest = nearest_word(&typed, offered());
     let mut names = match (nearest, error.remove(ContextKind::SuggestedSubcommand)) {
         (Some(name), _) => vec![name.to_owned()],
         (None, Some(ContextValue::Strings(names))) => names,

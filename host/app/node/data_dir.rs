@@ -24,6 +24,7 @@
 //! | `state/required/`               | what must not be missing (`node::required`)     |
 //! | `state/backup.lock`             | locked while a backup pauses the node (`pause`) |
 //! | `state/made-files/`             | files written for the owner (`made_files`)      |
+//! | `state/write-backs/`            | the open transaction of `exec` (`write_back`)   |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
 //! | `state/split-tasks/`            | split jobs of clients (`split`)                 |

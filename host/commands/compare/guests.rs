@@ -75,6 +75,10 @@ impl CompareArgs {
     }
 
     fn step(&self, path: &Path, job: JobInputArgs, session: &Session) -> anyhow::Result<JobStep> {
+        anyhow::ensure!(
+            !job.world.output.as_ref().is_some_and(OutputSource::is_changes),
+            "`compare` always compares the changed files; omit `--output-from changes`"
+        );
         Ok(match ProgramLanguage::of(path) {
             Some(ProgramLanguage::Python) => {
                 match runtime_for(path, &job, self.runtime.as_ref(), session)? {

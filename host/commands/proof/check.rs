@@ -70,7 +70,10 @@ pub fn check(args: &CheckArgs, session: &Session) -> anyhow::Result<ExitStatus> 
     let (inputs, outputs) = (spool.files(args.input.as_slice())?, spool.files(&args.outputs)?);
     let held =
         HeldFiles { proof: args.proof.clone(), inputs, filter: args.filter.clone(), outputs };
-    ensure!(args.input.is_some() || !args.filter.is_given(), "--hidden and --exclude need --input");
+    ensure!(
+        args.input.is_some() || !args.filter.needs_inputs(),
+        "--hidden and --exclude need --input"
+    );
     let signers = Signers::new(session, None)?;
     let input = held.inputs.first().map(|input| (input.as_path(), &args.filter));
     read_each(&args.proof, input, session, |ReadResult { name, is_one_of_many, signed }| {

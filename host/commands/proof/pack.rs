@@ -77,9 +77,6 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let assets = args.proof.job.inputs.assets().map(|(_, path)| path);
     let read = contents.sources().chain(assets);
     let new_files = NewFiles::new(session.made_files(), read, "name another file by --out");
-    let new_files = new_files.replace_only("a pack that this node has made", |there| {
-        there.is_made && PathKind::of(there.path) == PathKind::Pack
-    });
     let disclosure = Disclosure {
         noun: "pack",
         named: args.paths.clone(),
@@ -87,16 +84,29 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         has_chosen_hidden: args.proof.filter.hidden,
         is_from_pack: false,
     };
-    let DisclosedFiles { listing, sensitive, privacy } =
-        disclosure.review(&mut contents).with_context(context)?;
-    let new_files = privacy.protect(&out, new_files);
-    let file = new_files.begin(&out)?;
-    let written = while_showing("packing", || contents.write(BufWriter::new(file.as_file())));
-    written.with_context(context)?.flush()?;
+    let DisclosedFiles { listing, sensitive, .. } =
+        write_pack(&mut contents, &disclosure, &out, new_files).with_context(context)?;
+    list(&contents, &out, &listing, sensitive, args.json)
+}
+
+/// Writes a pack durably, as private as its parts, and warns of what it has.
+pub fn write_pack(
+    contents: &mut PackContents,
+    disclosure: &Disclosure,
+    out: &Path,
+    new_files: NewFiles,
+) -> anyhow::Result<DisclosedFiles> {
+    let new_files = new_files.replace_only("a pack that this node has made", |there| {
+        there.is_made && PathKind::of(there.path) == PathKind::Pack
+    });
+    let disclosed = disclosure.review(contents)?;
+    let new_files = disclosed.privacy.protect(out, new_files);
+    let file = new_files.begin(out)?;
+    while_showing("packing", || contents.write(BufWriter::new(file.as_file())))?.flush()?;
     file.as_file().sync_all()?;
     let digest = digest_of(&mut file.reopen()?)?;
-    new_files.place(file, &out, &digest)?;
-    list(&contents, &out, &listing, sensitive, args.json)
+    new_files.place(file, out, &digest)?;
+    Ok(disclosed)
 }
 
 fn list(

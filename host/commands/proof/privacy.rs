@@ -25,13 +25,13 @@ impl Privacy {
 
     /// Closes the file `out` to other users if they cannot read one of its parts, and says why.
     /// Standard output, `-`, has the mode that the shell gives it.
-    pub fn protect(self, out: &Path, new_files: NewFiles) -> NewFiles {
+    pub fn protect(&self, out: &Path, new_files: NewFiles) -> NewFiles {
         let of_sources = || {
             let sources = self.sources.iter().map(PathBuf::as_path);
             let private = private_outside(sources, out.parent().unwrap_or(out))?;
             Some(format!("data of `{}`, which is private", private.display()))
         };
-        let Some(part) = self.private_part.or_else(of_sources) else { return new_files };
+        let Some(part) = self.private_part.clone().or_else(of_sources) else { return new_files };
         let noun = self.noun;
         if out == Path::new("-") {
             print_error("warning", &format_args!("keep the {noun} private: it has {part}"));

@@ -18,8 +18,8 @@ use compute_rerun::{
     GuestReader, JobInputs, SliceSource, Verifier, backtrace_of_proof, has_backtrace,
     is_backtrace_quick,
 };
-use compute_runner::RunResult;
 use compute_runner::batch::{AssetSource, BatchRequest, GuestSource, StoredAssets as _};
+use compute_runner::{RunResult, panic_in};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, SCRIPT_ASSET, WorldSettings};
 
@@ -82,6 +82,9 @@ impl BacktracePrinter {
                 let _ = writeln!(io::stderr(), "{}", lines.join("\n"));
             }
             Err(why) => note_no_backtrace(name, &why),
+        }
+        if let Some(panic) = panic_in(&result.log) {
+            print_error("panic", &format_args!("`{name}`: {panic}"));
         }
     }
 

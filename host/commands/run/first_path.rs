@@ -30,7 +30,9 @@ impl RunArgs {
                 && self.paths.len() > 1
                 && self.paths[1..].iter().all(|path| path.exists() || path == Path::new("-"))
             {
-                print_error("note", &guest::no_module(&key, &session.node.modules()?));
+                let stored = session.node.modules()?;
+                let guess = guest::corrected_command(&key, &stored);
+                print_error("note", &format_args!("{}{guess}", guest::no_module(&key, &stored)));
             }
             return Ok(());
         };

@@ -10,9 +10,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use anyhow::Context as _;
 use indicatif::HumanBytes;
 
+use crate::result_files::is_tree;
 use crate::{ExitStatus, print, print_error, printable};
 use compute_runner::RunResult;
-use compute_sandbox::{ArchiveContent, OutputSource, read_archive};
+use compute_sandbox::{ArchiveContent, read_archive};
 
 /// Limits of an output that is shown unasked: about one screen.
 pub const PREVIEW_BYTES_MAX: u64 = 4 << 10;
@@ -114,10 +115,6 @@ impl OutputPrinter {
             show_or_note(output.as_deref(), &format!("the output is in `{}`", path.display()));
         }
     }
-}
-
-pub fn is_tree(result: &RunResult) -> bool {
-    result.proof.job().world.output == OutputSource::Tree.to_string()
 }
 
 /// Returns the standard output in the `archive` of a runtime's script, and warns of other files.

@@ -8,8 +8,8 @@ use anyhow::Context as _;
 
 use super::backtraces::{BacktracePrinter, needs_profile, note_no_backtrace};
 use super::lines::{json_line, text_line};
-use super::result_files::ResultFiles;
 use super::{RunArgs, output, request};
+use crate::result_files::{ResultFiles, is_tree};
 use crate::step::{self, JobStep};
 use crate::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
@@ -87,7 +87,7 @@ impl<'a> RunReporter<'a> {
     fn print_output(&self, file: &Path, answer: &RunAnswer) -> anyhow::Result<ExitStatus> {
         let mut bytes = answer.result.output.as_deref().context("the node sent no output")?;
         let mut logged: &[u8] = &[];
-        if output::is_tree(&answer.result) && !self.args.asks_for_tree() {
+        if is_tree(&answer.result) && !self.args.asks_for_tree() {
             bytes = output::printed_in(file, bytes)?;
             logged = bytes;
         }
@@ -106,6 +106,12 @@ impl<'a> RunReporter<'a> {
 }
 
 impl BatchReporter for RunReporter<'_> {
+    fn cancelled(&mut self, file: &Path, log: &str) {
+        if !self.args.batch.json {
+            self.bar.suspend(|| print_timeout_log(&file.to_string_lossy(), log));
+        }
+    }
+
     fn interrupted(&mut self) {
         self.bar.clear();
         let Self { proven, total, .. } = self;
@@ -117,6 +123,7 @@ impl BatchReporter for RunReporter<'_> {
 
     fn end(&mut self) -> ExitStatus {
         self.bar.clear();
+        self.result_files.iter().for_each(|files| files.warn_of_replaced("other paths"));
         self.end
     }
 

@@ -109,6 +109,10 @@ pub(super) fn run(
     let has_runtime = [map].into_iter().chain(&reduce).any(|step| step.runtime.is_some());
     ensure!(args.runtime.is_none() || has_runtime, "--runtime needs a Python script");
     let inputs = args.filter.select(named, WantedFiles::SlicesOrAll)?;
+    ensure!(
+        !args.inputs.world.output.as_ref().is_some_and(OutputSource::is_changes),
+        "a job of many parts has no `--output-from changes`; use `file:NAME` or standard output"
+    );
     let mut map = map.clone();
     if map.inputs.world.output == Some(OutputSource::Tree) {
         ensure!(

@@ -32,12 +32,14 @@ pub fn compare(
     HeldFiles { proof: slice, outputs, .. }: &HeldFiles,
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    let (name, ProofArgs { job, model, python, key, .. }) = (&args.paths[0], &args.proof);
+    let (name, ProofArgs { job, model, python, key, directories, .. }) =
+        (&args.paths[0], &args.proof);
     let hint = hint_at_proof(name);
     for (option, is_given) in [
         ("--model", model.is_some()),
         ("--answer", args.answer.is_some()),
         ("--python", python.is_some()),
+        ("--dir", !directories.is_empty()),
         ("--key", key.is_some()),
         ("--output", !outputs.is_empty()),
         ("--sample", args.sample.is_some()),

@@ -35,8 +35,8 @@ pub struct WorldChoice {
     #[arg(help_heading = WORLD_HEADING, long, value_name = "NAME", value_parser = parse_name)]
     pub input_name: Option<String>,
     /// Which bytes of a WASI program are the output: `stdout`, `file:NAME` for a file in /out,
-    /// `file:/PATH` for another, or `tree` for all of /out, over HTTP as a tar archive [default:
-    /// `stdout`]
+    /// `file:/PATH` for another, `tree` for all of /out, or `changes` for both streams and all
+    /// written and removed files; over HTTP, the last two are tar archives [default: `stdout`]
     #[arg(help_heading = WORLD_HEADING, long = "output-from", alias = "output")]
     #[arg(value_name = "SOURCE")]
     #[param(value_type = Option<String>)]

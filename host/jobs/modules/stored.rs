@@ -274,6 +274,18 @@ impl StoredModules {
         Ok(tenant_of(&by) == Tenant::OWNER)
     }
 
+    /// Returns the names that the owner has set, as far as they can be read.
+    #[doc(hidden)]
+    pub fn names_by_owner(&self) -> Vec<ModuleName> {
+        let entries = self.directory.join("names").read_dir().into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+        let is_owners = |name: &ModuleName| {
+            let Ok(Some(NameRecord { digest, .. })) = self.named(name) else { return false };
+            self.is_named_by_owner(name, &digest).unwrap_or(false)
+        };
+        names.filter(is_owners).collect()
+    }
+
     fn named(&self, name: &ModuleName) -> Result<Option<NameRecord>, StoredError> {
         Ok(read_up_to(&self.name_path(name), RECORD_BYTES_MAX)?.and_then(NameRecord::parse))
     }

@@ -23,6 +23,26 @@ pub fn reason_of(outcome: Outcome, log: &[u8]) -> String {
     found.unwrap_or(last).trim().to_owned()
 }
 
+/// Returns the remarks of the node at the end of a log.
+#[doc(hidden)]
+pub fn remarks_in(log: &[u8]) -> Vec<String> {
+    let log = String::from_utf8_lossy(log);
+    let remarks = log.lines().rev().map_while(|line| line.strip_prefix(REMARK));
+    let mut remarks = Vec::from_iter(remarks.map(str::to_owned));
+    remarks.reverse();
+    remarks
+}
+
+/// Returns the last panic of a guest in Rust, as `src/main.rs:1:2: message`.
+#[doc(hidden)]
+pub fn panic_in(log: &[u8]) -> Option<String> {
+    let log = String::from_utf8_lossy(log);
+    let lines = Vec::from_iter(log.lines());
+    let (_, place) = lines.iter().rev().find_map(|line| line.split_once("panicked at "))?;
+    let place = place.rsplit_once("', ").map_or(place, |(_, place)| place);
+    Some(format!("{}: {}", place.trim_end_matches(':'), of_rust(&lines)?))
+}
+
 /// Returns the message of the last panic in Rust. It follows the place, or precedes it before Rust
 /// 1.73: `panicked at 'message', src/main.rs:1:2`.
 fn of_rust<'a>(lines: &[&'a str]) -> Option<&'a str> {

@@ -156,7 +156,7 @@ impl RunEnd {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum RunFault {
     Deadline { log: Vec<u8> },
-    Cancelled,
+    Cancelled { log: Vec<u8> },
     HostMemory,
     Engine(String),
 }
@@ -164,8 +164,8 @@ pub enum RunFault {
 impl From<RunFault> for SandboxError {
     fn from(fault: RunFault) -> Self {
         match fault {
-            RunFault::Deadline { log } => Self::timeout(log),
-            RunFault::Cancelled => Self::Cancelled,
+            RunFault::Deadline { log } => Self::Deadline.with_log(log),
+            RunFault::Cancelled { log } => Self::Cancelled.with_log(log),
             RunFault::HostMemory => Self::HostMemory,
             RunFault::Engine(message) => Self::Engine(message),
         }

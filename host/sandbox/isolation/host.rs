@@ -27,7 +27,7 @@ use crate::error::{SandboxError, WorkerError};
 use crate::mapped::{MappedFiles, is_mapped};
 use crate::priority::Priority;
 use crate::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotKey, SnapshotWanted, snapshot_file};
-use crate::streaming::{OutputListener, STREAMED_BYTES_MAX};
+use crate::streaming::{OutputListener, streamed_bytes_max};
 use crate::worker::{Hello, HelloError};
 use compute_world::asset::Asset;
 use compute_world::interrupt::InputError;
@@ -312,7 +312,7 @@ impl WorkerProcess {
         if start.has_first_part {
             feed.prepare_next(WindowHalf::Second);
         }
-        self.serve(&mut feed, limits, listener)
+        self.serve(&mut feed, limits, listener, streamed_bytes_max(&world.settings, &limits))
     }
 
     /// Gives the worker its input, and the listener the output, until the run has ended.
@@ -321,13 +321,14 @@ impl WorkerProcess {
         feed: &mut InputFeed<'_>,
         limits: Limits,
         listener: Option<&OutputListener>,
+        streamed_bytes_max: usize,
     ) -> Result<GuestEnd, WorkerFailure> {
         let mut streamed_bytes = 0;
         loop {
             match self.channel.receive()? {
                 WorkerMessage::Wrote(output) => {
                     streamed_bytes += output.len();
-                    let listener = listener.filter(|_| streamed_bytes <= STREAMED_BYTES_MAX);
+                    let listener = listener.filter(|_| streamed_bytes <= streamed_bytes_max);
                     let unwanted = || invalid("the worker sent output that has no listener");
                     listener.ok_or_else(unwanted)?(&output);
                 }

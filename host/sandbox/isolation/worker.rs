@@ -286,7 +286,7 @@ impl Worker<'_> {
             }
             Err(error) => channel.queue(&WorkerMessage::Failed(match error {
                 SandboxError::Deadline => RunFault::Deadline { log },
-                SandboxError::Cancelled => RunFault::Cancelled,
+                SandboxError::Cancelled => RunFault::Cancelled { log },
                 SandboxError::HostMemory => RunFault::HostMemory,
                 error => RunFault::Engine(error.to_string()),
             }))?,

@@ -223,7 +223,7 @@ impl<'a> PackContents<'a> {
                 }),
             };
             if let JobFileSupply::Included { content, .. } = &mut supply {
-                let sources = self.parts.sources_of(&file.digest)?;
+                let sources = self.parts.sources_of(&file.digest);
                 let is_known = match file.role {
                     JobFileRole::Arguments => self.parts.knows_args(claimed),
                     JobFileRole::Environment => true,

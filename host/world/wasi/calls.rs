@@ -24,6 +24,11 @@ impl HostState {
     pub fn world(&mut self) -> &mut World {
         self.world.as_deref_mut().expect("each call of WASI begins with `begin_world`")
     }
+
+    /// Returns the text before the job's arguments. Those of a process have its name themselves.
+    fn program_name(&self) -> &'static [u8] {
+        if self.world_start.settings.is_process() { b"" } else { PROGRAM_NAME }
+    }
 }
 
 impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
@@ -48,12 +53,12 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn args_sizes_get(&mut self, count: u32, bytes: u32) -> WasiResult<()> {
         let args = self.run.args.clone();
-        self.write_sizes(PROGRAM_NAME, &args, count, bytes)
+        self.write_sizes(self.run.program_name(), &args, count, bytes)
     }
 
     pub fn args_get(&mut self, pointers: u32, bytes: u32) -> WasiResult<()> {
         let args = self.run.args.clone();
-        self.write_texts(PROGRAM_NAME, &args, pointers, bytes)
+        self.write_texts(self.run.program_name(), &args, pointers, bytes)
     }
 
     pub fn environ_sizes_get(&mut self, count: u32, bytes: u32) -> WasiResult<()> {

@@ -7,6 +7,7 @@ use crate::world::{
 };
 
 /// File types, as `wasi_snapshot_preview1` numbers them.
+const UNKNOWN: u8 = 0;
 const CHARACTER_DEVICE: u8 = 2;
 const DIRECTORY: u8 = 3;
 const REGULAR_FILE: u8 = 4;
@@ -40,6 +41,7 @@ const fn file_type(kind: ContentKind) -> u8 {
         ContentKind::Directory => DIRECTORY,
         ContentKind::Link => SYMBOLIC_LINK,
         ContentKind::Null | ContentKind::Random => CHARACTER_DEVICE,
+        ContentKind::Pipe => UNKNOWN,
         _ => REGULAR_FILE,
     }
 }
@@ -51,6 +53,7 @@ impl HostState {
         match &self.world().files.node(inode).content {
             // The length of the log depends on a limit that is not part of the job.
             Content::Directory(_) | Content::Log | Content::Null | Content::Random => 0,
+            Content::Pipe(_) => 0,
             Content::File(bytes) => bytes.len() as u64,
             Content::Link(target) => target.len() as u64,
             Content::Input => self.input.bytes(),
@@ -100,8 +103,10 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn fd_seek(&mut self, fd: u32, offset: u64, whence: u32, result: u32) -> WasiResult<()> {
         self.pay(8, 0)?;
         let Descriptor { inode, position, .. } = *self.run.world().descriptor(fd)?;
-        if self.run.world().files.node(inode).is_directory() {
-            return Err(Errno::BadFile.into());
+        match self.run.kind(inode) {
+            ContentKind::Directory => return Err(Errno::BadFile.into()),
+            ContentKind::Pipe => return Err(Errno::SeekOnPipe.into()),
+            _ => {}
         }
         let base = match whence {
             0 => 0,

@@ -112,9 +112,11 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 _ => {}
             }
             let is_last = rest.is_empty();
-            let directory = self.run.world().read_directory(parent)?;
+            self.run.world().read_directory(parent)?;
+            let files = &self.run.world().files;
+            let directory = files.directory(parent)?;
             let node = match is_last && last == LastName::New {
-                true => directory.find_listed(&name),
+                true => files.find_in_the_way(directory, &name),
                 false => directory.find(&name),
             };
             let content = node.map(|node| &self.run.world().files.node(node).content);

@@ -103,6 +103,11 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         written: u32,
     ) -> WasiResult<()> {
         let buffers = self.buffers(buffers, count)?;
+        let inode = self.run.world().descriptor(fd).map(|it| it.inode);
+        if inode.is_ok_and(|inode| self.run.kind(inode) == ContentKind::Pipe) {
+            self.pay(0, 0)?;
+            return Err(Errno::SeekOnPipe.into());
+        }
         let (_, count) = self.write_at(fd, &buffers, offset)?;
         self.write_bytes(written, &(count as u32).to_le_bytes())
     }
@@ -129,6 +134,14 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let end = start.checked_add(count).ok_or(Errno::FileTooBig)?;
         if count == 0 {
             return Ok((start, 0));
+        }
+        if let Content::Pipe(stream) = self.run.world().files.node(inode).content {
+            self.charge_gas(count / 2)?;
+            for (ptr, len) in buffers {
+                let part = self.memory.part(*ptr, (*len).into())?;
+                self.append_to_stream(stream, part)?;
+            }
+            return Ok((end, count));
         }
         match self.run.kind(inode) {
             ContentKind::Log => {
@@ -224,6 +237,7 @@ fn read_node(run: &mut HostState, inode: Inode, at: u64, target: &mut [u8]) -> W
         | Content::Link(_)
         | Content::Log
         | Content::Null
+        | Content::Pipe(_)
         | Content::Random => return Err(Errno::BadFile.into()),
     };
     gas_meter.check_interrupt()?;

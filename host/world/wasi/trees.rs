@@ -1,171 +1,18 @@
-//! Trees of files: the one that a program begins with, and the one that is its output.
+//! The outputs that are taken from the files of a program: one file, or the tree in `/out`.
 
 use std::io::{self, Write};
 
-use super::paths::{COMPONENT_GAS, NODE_GAS};
-use crate::abi::{HostCall, HostResult, HostState};
-use crate::asset::Asset;
-use crate::format::{NotAModule, format_of};
+use crate::abi::{HostResult, HostState};
 use crate::interrupt::HostInterrupt;
-use crate::memory::GuestMemory;
 use crate::outcome::Outcome;
-use crate::world::{
-    ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, Content, ContentKind, Errno,
-    FileBytes, Files, OutputSource, ROOT, ROOT_TREE, World, WorldVersion, is_file_name,
-    read_archive,
-};
+use crate::world::{ArchiveWriter, Content, Files, OutputSource};
 use compute_meter::{MeterState, output_gas};
-
-/// Bytes of an archive for each unit of gas. To pass over a header of 512 bytes costs little.
-const ARCHIVE_BYTES_PER_UNIT: u64 = 64;
 
 /// Files that the remark on a missing output names.
 const WRITTEN_MAX: usize = 5;
 
 /// Bytes of the header of an entry.
 const HEADER_BYTES: u64 = 512;
-
-/// The reason why a tree cannot be unpacked.
-enum UnpackFailure {
-    Archive(ArchiveError),
-    Entry(String, Errno),
-    Interrupt(HostInterrupt),
-}
-
-impl From<ArchiveError> for UnpackFailure {
-    fn from(error: ArchiveError) -> Self {
-        Self::Archive(error)
-    }
-}
-
-impl From<HostInterrupt> for UnpackFailure {
-    fn from(interrupt: HostInterrupt) -> Self {
-        Self::Interrupt(interrupt)
-    }
-}
-
-impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
-    /// Creates the world if this is the first call of WASI. Charges each file in it.
-    pub fn begin_world(&mut self) -> HostResult<()> {
-        if self.run.world.is_some() {
-            return Ok(());
-        }
-        let (start, assets) = (self.run.world_start.clone(), self.run.assets.clone());
-        self.charge_gas(assets.len() as u64 * NODE_GAS)?;
-        let root = start.settings.asset_names.iter().position(|name| name == ROOT_TREE);
-        let mut world = Box::new(World::new(start, assets.len()));
-        if let Some(root) = root.and_then(|index| assets.get(index)) {
-            self.unpack(root, &mut world.files)?;
-        }
-        if world.start.settings.version >= WorldVersion::V4 {
-            world.add_devices();
-        }
-        self.run.world = Some(world);
-        Ok(())
-    }
-
-    fn unpack(&mut self, root: &Asset, files: &mut Files) -> HostResult<()> {
-        self.charge_gas(root.bytes().len() as u64 / ARCHIVE_BYTES_PER_UNIT)?;
-        let unpacked = read_archive(root.bytes(), |entry| self.add_entry(root, entry, files));
-        let message = match unpacked {
-            Ok(()) => return Ok(()),
-            Err(UnpackFailure::Interrupt(interrupt)) => return Err(interrupt),
-            Err(UnpackFailure::Archive(error)) => match format_of(root.bytes()) {
-                Err(NotAModule::Known { what, .. }) if !what.contains("tar") => {
-                    format!("this looks like {what}; a tar archive without compression is expected")
-                }
-                _ => error.to_string(),
-            },
-            Err(UnpackFailure::Entry(path, errno)) => {
-                let reason = match errno {
-                    Errno::Exists => "exists already",
-                    Errno::ReadOnly => "is in /in or /assets, which the node fills",
-                    Errno::NotDirectory => "is below something that is no directory",
-                    Errno::NoEntry => "is a link to a file that does not come before it",
-                    Errno::NoSpace => "is beyond the limit on files",
-                    _ => "is no valid path",
-                };
-                format!("`{path}` {reason}")
-            }
-        };
-        self.run.append_log(format!("root tree: {message}\n").as_bytes())?;
-        Err(Outcome::BadRootTree.into())
-    }
-
-    fn add_entry(
-        &mut self,
-        root: &Asset,
-        entry: ArchiveEntry,
-        files: &mut Files,
-    ) -> Result<(), UnpackFailure> {
-        let names = names(&entry.path);
-        self.charge_gas(NODE_GAS + names.len() as u64 * COMPONENT_GAS)?;
-        self.run.gas_meter.check_interrupt()?;
-        let time = match entry.modified_s {
-            0 => self.run.world_start.settings.time_unix_ms.saturating_mul(1_000_000),
-            seconds => seconds.saturating_mul(1_000_000_000),
-        };
-        add(files, &names, entry.content, root, time).map_err(|errno| {
-            UnpackFailure::Entry(String::from_utf8_lossy(&entry.path).into(), errno)
-        })
-    }
-}
-
-impl World {
-    /// Returns the files with which this world began, except for the assets and the times. `root`
-    /// is its root tree.
-    pub fn first_files(&self, root: Option<&Asset>) -> Files {
-        let mut world = Self::new(self.start.clone(), 0);
-        if let Some(root) = root {
-            // Neither step fails: a world exists only after both have succeeded.
-            let _ = read_archive::<ArchiveError>(root.bytes(), |entry| {
-                let _ = add(&mut world.files, &names(&entry.path), entry.content, root, 0);
-                Ok(())
-            });
-        }
-        if world.start.settings.version >= WorldVersion::V4 {
-            world.add_devices();
-        }
-        world.files
-    }
-}
-
-/// Returns the names of a path in an archive.
-fn names(path: &[u8]) -> Vec<&[u8]> {
-    path.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b".")).collect()
-}
-
-/// Adds an entry to the tree, and the directories above it that are missing.
-fn add(
-    files: &mut Files,
-    names: &[&[u8]],
-    content: ArchiveContent,
-    root: &Asset,
-    time: u64,
-) -> Result<(), Errno> {
-    if !names.iter().all(|name| std::str::from_utf8(name).is_ok_and(is_file_name)) {
-        return Err(Errno::Invalid);
-    }
-    // The path `./` means the top directory.
-    let Some((name, above)) = names.split_last() else { return Ok(()) };
-    let mut parent = ROOT;
-    for name in above {
-        parent = files.enter_directory(parent, name, time)?;
-    }
-    let content = match content {
-        ArchiveContent::Directory => return files.enter_directory(parent, name, time).map(drop),
-        ArchiveContent::File(part) => Content::File(FileBytes::Packed(root.bytes().clone(), part)),
-        ArchiveContent::Link(target) => Content::Link(target.into()),
-        ArchiveContent::SameFile(path) => {
-            let file = files.find(&self::names(&path)).ok_or(Errno::NoEntry)?;
-            return match files.node(file).content.kind() {
-                ContentKind::File => files.link(parent, name, file, time),
-                _ => Err(Errno::NoEntry),
-            };
-        }
-    };
-    files.create(parent, name, content, time).map(drop)
-}
 
 impl HostState {
     /// Takes the output of a program that has ended with `code` from its files, unless standard

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{Directory, Inode};
 use super::file_bytes::FileBytes;
-use super::tree::{Content, FILE_BYTES_MAX, Files, ROOT};
+use super::tree::{Content, FILE_BYTES_MAX, Files};
 use super::{OutputSource, World, output_path};
 
 /// Maximum bytes of all changed files. Each hard link counts, and so does a moved file.
@@ -29,6 +29,15 @@ pub enum FileChange {
 )]
 pub struct TooManyChanges;
 
+/// The files with which a world began, except for the assets and the times.
+pub struct FirstFiles {
+    pub(crate) files: Files,
+    /// The directories whose changes count, with their paths.
+    pub(crate) tops: Vec<(Inode, String)>,
+    /// The scratch `/tmp` of a process, if a guest can mistake it for a part of its top directory.
+    pub(crate) scratch: Option<Inode>,
+}
+
 /// An entry of one tree or of both.
 struct EntryPair<'a> {
     /// Length of its directory's path.
@@ -39,15 +48,25 @@ struct EntryPair<'a> {
 }
 
 impl World {
-    /// Passes each path that differs from `start` to `each`, with its bytes or a link's target. An
-    /// output tree is new as a whole. `taken` is the output if the run has delivered one; the file
-    /// that it came from is omitted.
-    pub fn changes(
-        &self,
-        start: &Files,
-        taken: Option<&[u8]>,
-        mut each: impl FnMut(&str, FileChange, &[u8]),
+    /// Returns the names that the guest has left in its scratch directory, each with a zero byte.
+    pub(crate) fn new_in_scratch(&self, first: &FirstFiles) -> Vec<u8> {
+        let Some(scratch) = first.scratch else { return Vec::new() };
+        let [old, new] = [&first.files, &self.files].map(|it| it.remaining_directory(scratch));
+        let names = new.into_iter().flat_map(|new| new.list(0)).map(|(_, entry)| &entry.name[..]);
+        let names = names.filter(|name| old.is_none_or(|old| old.find(name).is_none()));
+        names.flat_map(|name| [name, b"\0"]).flatten().copied().collect()
+    }
+
+    /// Passes each path that differs from `first` to `each`, with its bytes or a link's target, and
+    /// before the paths below it. An output tree is new as a whole. `taken` is the output if the
+    /// run has delivered one; the file that it came from is omitted.
+    pub fn changes<'a>(
+        &'a self,
+        first: &FirstFiles,
+        taken: Option<&'a [u8]>,
+        mut each: impl FnMut(&str, FileChange, &'a [u8]),
     ) -> Result<(), TooManyChanges> {
+        let start = &first.files;
         let source = &self.start.settings.output;
         let output_path = output_path(source);
         let taken = match source {
@@ -55,11 +74,18 @@ impl World {
             OutputSource::Stdout | OutputSource::Tree => None,
         };
         let mut waiting = Vec::new();
-        add_entries(start.directory(ROOT).ok(), self.files.directory(ROOT).ok(), 0, &mut waiting);
+        let mut tops = first.tops.iter();
         let mut path = String::new();
         let mut bytes_left = CHANGED_BYTES_MAX;
         let mut path_bytes_left = CHANGED_PATH_BYTES_MAX;
-        while let Some(entry) = waiting.pop() {
+        loop {
+            let Some(entry) = waiting.pop() else {
+                let Some((top, top_path)) = tops.next() else { return Ok(()) };
+                path.clone_from(top_path);
+                let [old, new] = [start, &self.files].map(|it| it.remaining_directory(*top));
+                add_entries(old, new, path.len(), &mut waiting);
+                continue;
+            };
             path.truncate(entry.above);
             path.push('/');
             path.push_str(&String::from_utf8_lossy(entry.name));
@@ -83,13 +109,14 @@ impl World {
                 continue;
             }
             bytes_left = bytes_left.checked_sub(bytes.len() as u64).ok_or(TooManyChanges)?;
-            if old.is_none() || state_of(old) != (change, bytes) {
+            // A file that was written again with the same bytes needs a new time, for `make`.
+            let is_rewritten = source.is_changes() && change == FileChange::Written;
+            if is_rewritten || old.is_none() || state_of(old) != (change, bytes) {
                 path_bytes_left =
                     path_bytes_left.checked_sub(path.len() as u64).ok_or(TooManyChanges)?;
                 each(&path, change, bytes);
             }
         }
-        Ok(())
     }
 }
 
@@ -100,7 +127,7 @@ fn add_entries<'a>(
     to: &mut Vec<EntryPair<'a>>,
 ) {
     for (_, entry) in new.into_iter().flat_map(|new| new.list(0)) {
-        let old = old.and_then(|old| old.find(&entry.name));
+        let old = old.and_then(|old| old.find_listed(&entry.name));
         to.push(EntryPair { above, name: &entry.name, old, new: Some(entry.inode) });
     }
     for (_, entry) in old.into_iter().flat_map(|old| old.list(0)) {
@@ -139,6 +166,6 @@ fn state_of(content: Option<&Content>) -> (FileChange, &[u8]) {
         Some(Content::Random) => (FileChange::Link, b"/dev/urandom"),
         Some(Content::Input) => (FileChange::Link, b"/in"),
         Some(Content::Asset(_)) => (FileChange::Link, b"/assets"),
-        Some(Content::Output | Content::Log) => (FileChange::Link, b""),
+        Some(Content::Output | Content::Log | Content::Pipe(_)) => (FileChange::Link, b""),
     }
 }

@@ -21,6 +21,7 @@ pub enum ContentKind {
     Null,
     Random,
     Link,
+    Pipe,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

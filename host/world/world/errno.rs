@@ -26,6 +26,7 @@ pub enum Errno {
     NotSupported = 58,
     NotPermitted = 63,
     ReadOnly = 69,
+    SeekOnPipe = 70,
 }
 
 /// The reason why a call has no result.

@@ -11,6 +11,7 @@ use super::errno::{Errno, WasiResult};
 use super::file_bytes::FileBytes;
 use crate::asset::SharedBytes;
 use crate::interrupt::HostInterrupt;
+use crate::streams::StandardStream;
 
 /// Maximum files, directories and links, and maximum entries of all directories.
 pub const NODES_MAX: usize = 65_536;
@@ -44,6 +45,8 @@ pub enum Content {
     Random,
     /// A symbolic link.
     Link(Arc<[u8]>),
+    /// A standard stream of a run whose output is `changes`.
+    Pipe(StandardStream),
 }
 
 impl Content {
@@ -58,6 +61,7 @@ impl Content {
             Self::Null => ContentKind::Null,
             Self::Random => ContentKind::Random,
             Self::Link(_) => ContentKind::Link,
+            Self::Pipe(_) => ContentKind::Pipe,
         }
     }
 }
@@ -127,6 +131,30 @@ impl Files {
     /// Returns the bytes of the files and links that the guest wrote.
     pub const fn bytes(&self) -> u64 {
         self.bytes
+    }
+
+    /// Returns the number of files, directories and links.
+    pub(crate) fn nodes(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Returns the directory with this inode, unless it is gone.
+    pub(crate) fn remaining_directory(&self, inode: Inode) -> Option<&Directory> {
+        self.nodes.contains_key(&inode).then(|| self.directory(inode).ok())?
+    }
+
+    /// Returns the node that a new entry of this name would meet. An alias gives way to the entry,
+    /// unless it is a directory with entries, which would be lost.
+    pub(crate) fn find_in_the_way(&self, directory: &Directory, name: &[u8]) -> Option<Inode> {
+        let has_entries = |inode: &Inode| self.directory(*inode).is_ok_and(|it| !it.is_empty());
+        directory.find_listed(name).or_else(|| directory.find(name).filter(has_entries))
+    }
+
+    /// Turns an entry into an alias.
+    pub(crate) fn unlist(&mut self, parent: Inode, name: &[u8]) {
+        if let Content::Directory(directory) = &mut self.node_mut(parent).content {
+            directory.unlist(name);
+        }
     }
 
     /// Returns a node, which must exist: entries and descriptors keep their nodes alive.

@@ -18,7 +18,7 @@ fn the_first_page_has_all_commands_on_one_screen() {
     let help = here.run("--help").output();
     assert!(help.lines().count() <= 24 && help.lines().all(|line| line.len() <= 80), "{help}");
     let listed = listed(&help);
-    assert_eq!(listed[..5], ["module", "run", "verify", "compare", "courier"]);
+    assert_eq!(listed[..6], ["module", "run", "exec", "verify", "compare", "courier"]);
 
     here.run("man pages").output();
     let page = std::fs::read_to_string(here.path("pages/node.1")).unwrap();

@@ -118,5 +118,7 @@ fn exclude_hides_only_unreadable_entries_among_results() {
     close_directory(&here, "out/closed");
     as_user(&here, "verify copy.wat out in").is_error("--exclude");
     succeeds(&here, "verify copy.wat out in --exclude closed --exclude a.proof");
-    as_user(&here, "run copy.wat in --root out").is_error("tar --exclude");
+    as_user(&here, "run copy.wat in --root out").is_error("with --exclude");
+    succeeds(&here, "run copy.wat in --root out --exclude closed");
+    as_user(&here, "compare copy.wat copy.wat in --root out").is_error("tar --exclude");
 }

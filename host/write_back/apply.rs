@@ -10,50 +10,51 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, bail, ensure};
 
 use super::access::FileAccess;
-use super::check::check_former;
+use super::check::{GuestView, check_former};
 use super::open_files::OpenInodes;
 use super::plan::{
     NewContents, PathChange, StagedName, WritePlan, as_other_kind, name_of, parent_of, parents,
 };
 use super::refusal::WriteRefusal;
-use crate::journal::Journal;
-use crate::workspace::Workspace;
+use crate::target::TargetDirectory;
 use compute_base::private_file::sync_directory;
 use compute_base::random::random_bytes;
 use compute_base::storage::digest_of;
+use compute_files::TEMPORARY;
 
 /// Bytes of a name that leave room for the suffix of a conflict.
 const STEM_BYTES_MAX: usize = 220;
 
-#[cfg(test)]
-thread_local! {
-    pub static POINTS_UNTIL_KILL: std::cell::Cell<u64> = const { std::cell::Cell::new(u64::MAX) };
-}
-
-/// Marks a state on disk at which tests interrupt the write-back.
-pub fn kill_point() {
-    #[cfg(test)]
-    if POINTS_UNTIL_KILL.replace(POINTS_UNTIL_KILL.get().wrapping_sub(1)) == 0 {
-        std::panic::resume_unwind(Box::new(()));
-    }
-}
-
-impl Workspace {
-    /// Records the plan, so that no staged file is forgotten, and then stages each new content.
-    pub(super) fn stage_all(
+impl TargetDirectory {
+    /// Checks all changes, and stages each new content. Before that, `record` stores the plan, so
+    /// that no staged file is forgotten. A refusal leaves the directory as it was.
+    pub fn prepare(
         &self,
         plan: &mut WritePlan,
+        view: &dyn GuestView,
         contents: &NewContents<'_>,
+        record: &dyn Fn(&WritePlan) -> Result<(), WriteRefusal>,
     ) -> Result<(), WriteRefusal> {
-        let of_journal = |error: io::Error| WriteRefusal::of_error(Journal::DIRECTORY, &error);
+        self.drop_refused_touches(plan, view);
+        if plan.changes.is_empty() {
+            return Ok(());
+        }
+        self.check(plan, view)?;
         for (path, change) in &mut plan.changes {
             if !path.ends_with('/') && change.after.is_some() && change.before != change.after {
-                change.staged = Some(self.staged_name(path).map_err(of_journal)?);
+                let name = self.staged_name(path).map_err(|it| WriteRefusal::of_error(path, &it));
+                change.staged = Some(name?);
             }
         }
-        Journal::write_record(&self.journal.pending_path(), plan).map_err(of_journal)?;
+        record(plan)?;
+        // Staging takes time, in which another program can open or change a file.
+        let staged = self.stage_all(plan, contents).and_then(|()| self.check(plan, view));
+        staged.inspect_err(|_| self.unstage(plan))
+    }
+
+    fn stage_all(&self, plan: &WritePlan, contents: &NewContents<'_>) -> Result<(), WriteRefusal> {
         for (path, change) in &plan.changes {
-            kill_point();
+            (self.at_kill_point)();
             if let Some(name) = &change.staged {
                 self.stage(name, change, contents)
                     .map_err(|it| WriteRefusal::of_error(path, &it))?;
@@ -69,7 +70,7 @@ impl Workspace {
     }
 
     fn staged_path(&self, name: &StagedName) -> anyhow::Result<PathBuf> {
-        Ok(self.resolve_directory(&name.directory)?.join(format!(".node-{:016x}", name.id)))
+        Ok(self.resolve_directory(&name.directory)?.join(format!("{TEMPORARY}{:016x}", name.id)))
     }
 
     fn stage(
@@ -79,8 +80,8 @@ impl Workspace {
         contents: &NewContents<'_>,
     ) -> anyhow::Result<()> {
         let digest = change.after.context("it has no content")?;
-        let damaged = || format!("`{}` is missing or changed", Journal::place_of(&digest));
-        let mut content = contents.open(&digest, &self.journal).with_context(damaged)?;
+        let damaged = || format!("`{}` is missing or changed", self.name_of_copy(&digest));
+        let mut content = contents.open(&digest, self).with_context(damaged)?;
         let mode = if change.access.is_some() { 0o600 } else { 0o666 & !change.withheld };
         let path = self.staged_path(name)?;
         let mut file =
@@ -95,18 +96,18 @@ impl Workspace {
         fill().inspect_err(|_| drop(fs::remove_file(&path)))
     }
 
-    /// Removes a plan that is not committed. A file that stays is hidden, and does no harm.
-    pub(super) fn discard(&self, plan: &WritePlan) {
+    /// Removes the files of a plan that is not committed. One that stays is hidden, and harmless.
+    pub fn unstage(&self, plan: &WritePlan) {
         let staged =
             plan.changes.values().filter_map(|it| self.staged_path(it.staged.as_ref()?).ok());
-        for path in staged.chain([self.journal.pending_path()]) {
+        for path in staged {
             let _ = fs::remove_file(path);
         }
     }
 
     /// Makes each change that is still possible, and drops the others from the plan. A failure is
     /// only a note, because it would otherwise block each later call.
-    pub(super) fn apply(&self, plan: &mut WritePlan, contents: &NewContents<'_>) -> Vec<String> {
+    pub fn apply(&self, plan: &mut WritePlan, contents: &NewContents<'_>) -> Vec<String> {
         // Removals come last unless they make room, so that a moved file is always visible.
         let is_in_the_way =
             |path: &str| parents(path).chain([path]).any(|it| plan.creates(&as_other_kind(it)));
@@ -120,7 +121,7 @@ impl Workspace {
         let mut is_write_missing = false;
         for phase in [early, writes, late].into_iter().filter(|it| !it.is_empty()) {
             for (path, change) in phase {
-                kill_point();
+                (self.at_kill_point)();
                 let is_made = match change.after {
                     None if is_write_missing => Err(anyhow::anyhow!("it may be part of a move")),
                     None => self.remove(path, change, &open),
@@ -175,7 +176,7 @@ impl Workspace {
     ) -> Option<PathBuf> {
         self.check_unused(path, open).ok()?;
         let bytes = self.metadata(path)?.len();
-        let former_bytes = self.journal.copy_path(&change.before?).metadata().ok()?.len();
+        let former_bytes = self.copy_path(&change.before?).ok()?.metadata().ok()?.len();
         let start = digest_of(&mut File::open(staged).ok()?.take(bytes)).ok()?;
         self.resolve(path).ok().filter(|_| bytes > former_bytes && self.digest(path) == Some(start))
     }
@@ -193,7 +194,7 @@ impl Workspace {
         let target = self.resolve(path)?;
         let mode = change.access.as_ref().map_or(0o777, FileAccess::plain_mode) & !change.withheld;
         DirBuilder::new().recursive(true).mode(mode).create(&target)?;
-        kill_point();
+        (self.at_kill_point)();
         // A new directory that has entries is complete already, or is the user's.
         if change.before.is_some() || fs::read_dir(&target)?.next().is_none() {
             set_attributes(&File::open(target)?, change)?;
@@ -228,8 +229,11 @@ impl Workspace {
         let staged = self.staged_path(&name)?;
         let install = |target: PathBuf| {
             let is_followed = self.is_users && !change.is_destination && open.has(&target);
-            let is_appended = is_followed && append(&staged, &target, change)?;
-            if is_appended { Ok(()) } else { Ok(fs::rename(&staged, target)?) }
+            if is_followed && append(&staged, &target, change)? {
+                (self.at_kill_point)();
+                return Ok(fs::remove_file(&staged)?);
+            }
+            Ok(fs::rename(&staged, target)?)
         };
         let place = place.or_else(|why| self.torn_place(path, change, &staged, open).ok_or(why));
         let Err(why) = place.and_then(install) else { return Ok(true) };
@@ -265,6 +269,5 @@ fn append(staged: &Path, target: &Path, change: &PathChange) -> io::Result<bool>
     io::copy(&mut new, &mut file).inspect_err(|_| drop(file.set_len(former_bytes)))?;
     set_attributes(&file, change)?;
     file.sync_all()?;
-    kill_point();
-    fs::remove_file(staged).map(|()| true)
+    Ok(true)
 }

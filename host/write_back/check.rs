@@ -10,8 +10,7 @@ use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, stat
 use super::open_files::OpenInodes;
 use super::plan::{PathChange, WritePlan, as_other_kind, parent_of};
 use super::refusal::{WriteRefusal, first_of};
-use crate::listing::FileListing;
-use crate::workspace::Workspace;
+use crate::target::TargetDirectory;
 
 /// Linux's `PATH_MAX`, less room for the name of a staged file.
 const PATH_BYTES_MAX: usize = 4096 - 32;
@@ -29,29 +28,34 @@ const IN_USE: &str = "in use by another program, which has it locked, mapped or 
 const DATABASE_IN_USE: &str = "part of a database that is in use by another program; to query it, \
     copy it and its `-wal` file to /tmp and open the copy; to change it, close that program";
 
-impl Workspace {
-    pub(super) fn check(
-        &self,
-        plan: &WritePlan,
-        listing: &FileListing,
-    ) -> Result<(), WriteRefusal> {
+/// The part of a directory that a guest has seen, and may change.
+pub trait GuestView {
+    /// Returns whether a path exists, and is not in the sandbox.
+    fn hides(&self, path: &str) -> bool;
+
+    /// Returns why the guest may not create, change or remove a path.
+    fn forbids(&self, path: &str) -> Option<String>;
+}
+
+impl TargetDirectory {
+    pub fn check(&self, plan: &WritePlan, view: &dyn GuestView) -> Result<(), WriteRefusal> {
         let open = OpenInodes::default();
         let mut refusal = WriteRefusal::default();
         for path in plan.changes.keys() {
-            if let Err(cause) = self.check_change(path, plan, listing, &open) {
+            if let Err(cause) = self.check_change(path, plan, view, &open) {
                 refusal.add(path, &format!("{cause:#}"));
             }
         }
         refusal.into_result()
     }
 
-    /// A new time alone is no reason to refuse a step.
-    pub(super) fn drop_refused_touches(&self, plan: &mut WritePlan, listing: &FileListing) {
+    /// A new time alone is no reason to refuse a plan.
+    pub fn drop_refused_touches(&self, plan: &mut WritePlan, view: &dyn GuestView) {
         let open = OpenInodes::default();
         let touched = plan.changes.iter().filter(|(_, it)| it.before == it.after);
         let touched = touched.filter(|(_, it)| !it.is_destination).map(|(path, _)| path.clone());
         for path in touched.collect::<Vec<_>>() {
-            if self.check_change(&path, plan, listing, &open).is_err() {
+            if self.check_change(&path, plan, view, &open).is_err() {
                 plan.changes.remove(&path);
             }
         }
@@ -59,19 +63,14 @@ impl Workspace {
 
     /// Keeps each removed directory that is not empty or is in use, unless a file needs its name.
     /// Returns a note on them.
-    pub(super) fn spare_directories(
-        &self,
-        plan: &mut WritePlan,
-        listing: &FileListing,
-    ) -> Option<String> {
+    pub fn spare_directories(&self, plan: &mut WritePlan, view: &dyn GuestView) -> Option<String> {
         let open = OpenInodes::default();
         let removed = plan.changes.keys().filter(|it| it.ends_with('/') && plan.removes(it));
         let mut spared = Vec::new();
         for path in Vec::from_iter(removed.rev().cloned()) {
             let is_needed = self.is_emptied(&path, plan).is_ok_and(|is_emptied| !is_emptied)
                 || self.is_users && open.has(&self.directory.join(&path));
-            if is_needed && !plan.creates(&as_other_kind(&path)) && listing.forbids(&path).is_none()
-            {
+            if is_needed && !plan.creates(&as_other_kind(&path)) && view.forbids(&path).is_none() {
                 plan.changes.remove(&path);
                 spared.push(path);
             }
@@ -85,12 +84,12 @@ impl Workspace {
         &self,
         path: &str,
         plan: &WritePlan,
-        listing: &FileListing,
+        view: &dyn GuestView,
         open: &OpenInodes,
     ) -> anyhow::Result<()> {
         let change = &plan.changes[path];
         let target = self.resolve(path)?;
-        if let Some(why) = listing.forbids(path) {
+        if let Some(why) = view.forbids(path) {
             bail!(why);
         }
         let bytes = std::path::absolute(&target)?.as_os_str().len();
@@ -104,7 +103,7 @@ impl Workspace {
         } else if let Some(found) = &found {
             let other = as_other_kind(path);
             let is_same_directory = path.ends_with('/') && found.is_dir();
-            let cause = if listing.hides(path) || listing.hides(&other) { UNSEEN } else { CHANGED };
+            let cause = if view.hides(path) || view.hides(&other) { UNSEEN } else { CHANGED };
             ensure!(is_same_directory || plan.removes(&other), cause);
         }
         if path.ends_with('/') && change.after.is_none() {
@@ -143,7 +142,7 @@ impl Workspace {
         Ok(true)
     }
 
-    pub(super) fn check_unused(&self, path: &str, open: &OpenInodes) -> anyhow::Result<()> {
+    pub(crate) fn check_unused(&self, path: &str, open: &OpenInodes) -> anyhow::Result<()> {
         if !self.is_users {
             return Ok(());
         }

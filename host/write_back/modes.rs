@@ -1,4 +1,4 @@
-//! Modes of moved files. A driver reports a move as a removal and a new file, so the source is
+//! Modes of moved files. A guest reports a move as a removal and a new file, so the source is
 //! inferred. Of several possible sources, a file gets only the permissions that all have.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -7,7 +7,7 @@ use std::io::Read as _;
 
 use super::access::{FileAccess, SHARED_BITS};
 use super::plan::{NewContents, PathChange, WritePlan, name_of, parents};
-use crate::workspace::Workspace;
+use crate::target::TargetDirectory;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_view::session::StepFile;
@@ -71,9 +71,9 @@ impl<'a> MoveSources<'a> {
 /// Pairs of a source and its destination.
 type PathMoves = BTreeSet<(String, String)>;
 
-impl Workspace {
+impl TargetDirectory {
     /// Chooses the mode and the owner of each new content. `files` are those before the plan.
-    pub(super) fn choose_modes(
+    pub fn choose_modes(
         &self,
         plan: &mut WritePlan,
         files: &[StepFile],
@@ -89,7 +89,7 @@ impl Workspace {
         self.follow_directories(plan, files, &moves);
     }
 
-    pub(super) fn access_of(&self, path: &str) -> Option<FileAccess> {
+    pub fn access_of(&self, path: &str) -> Option<FileAccess> {
         let place = self.resolve_directory(path).ok()?;
         let file = match path.ends_with('/') {
             true => File::open(place.join("")),
@@ -101,7 +101,7 @@ impl Workspace {
     /// Returns nothing if the content cannot be read.
     fn prefix_of(&self, digest: Option<Digest>, new: &NewContents<'_>) -> Vec<u8> {
         let mut prefix = Vec::new();
-        if let Some(Ok(content)) = digest.map(|it| new.open(&it, &self.journal)) {
+        if let Some(Ok(content)) = digest.map(|it| new.open(&it, self)) {
             let _ = content.take(PREFIX_BYTES as u64).read_to_end(&mut prefix);
         }
         prefix

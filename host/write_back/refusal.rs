@@ -15,25 +15,25 @@ const PATH_BYTES_MAX: usize = 200;
 pub struct WriteRefusal(BTreeMap<String, Vec<String>>);
 
 impl WriteRefusal {
-    pub(super) fn of_error(path: &str, error: &dyn fmt::Display) -> Self {
+    pub fn of_error(path: &str, error: &dyn fmt::Display) -> Self {
         let cause = format!("cannot be written: {error:#}; correct that, and try again");
         Self([(cause, vec![path.to_owned()])].into())
     }
 
-    pub(super) fn add(&mut self, path: &str, cause: &str) {
+    pub fn add(&mut self, path: &str, cause: &str) {
         self.0.entry(cause.to_owned()).or_default().push(path.to_owned());
     }
 
-    pub(super) fn with(mut self, other: Option<Self>) -> Self {
+    pub fn with(mut self, other: Option<Self>) -> Self {
         self.0.extend(other.unwrap_or_default().0);
         self
     }
 
-    pub(super) fn into_result(self) -> Result<(), Self> {
+    pub fn into_result(self) -> Result<(), Self> {
         if self.0.is_empty() { Ok(()) } else { Err(self) }
     }
 
-    pub(super) fn lines(&self) -> impl Iterator<Item = String> {
+    pub fn lines(&self) -> impl Iterator<Item = String> {
         let lines = self.0.iter().map(|(why, paths)| format!("{}: {why}", first_of(paths)));
         let more = self.0.len().saturating_sub(CAUSES_MAX);
         lines.take(CAUSES_MAX).chain((more > 0).then(|| format!("and {more} more causes")))

@@ -1,46 +1,69 @@
-//! The files in the directory of `node run --out`.
+//! The files in the directory of `--out`, for `node run` and `node exec`.
 
+use std::cell::RefCell;
 use std::path::Path;
 
 use anyhow::Context as _;
 
-use super::output::is_tree;
-use super::{RunArgs, new_files};
-use crate::step::JobStep;
+use crate::print_error;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_files::inputs::InputFile;
+use compute_files::left_out::first_of;
 use compute_files::result_names::ResultPlaces;
-use compute_files::{NewContent, NewFiles};
-use compute_jobs::job::built_in_named;
+use compute_files::{MadeFiles, NewContent, NewFiles};
 use compute_layout::ResultLayout;
 use compute_proof::Blob;
 use compute_remote::Session;
 use compute_runner::{RunAnswer, RunResult};
-use compute_sandbox::WorldSettings;
 
 /// Writes the results of slices to a directory.
 pub struct ResultFiles {
     places: ResultPlaces,
     new_files: NewFiles,
+    made: MadeFiles,
     /// The arguments, if the user has named a built-in workload.
-    workload_args: Vec<u8>,
+    pub workload_args: Vec<u8>,
+    /// Distinguishes the results of one path.
+    origin: Vec<u8>,
+    /// The proofs that had another origin, and are replaced.
+    replaced: RefCell<Vec<String>>,
+}
+
+pub fn result_places(out: &Path, files: &[InputFile]) -> anyhow::Result<ResultPlaces> {
+    ResultPlaces::prepare(out, files, |stem| vec![ResultLayout::named(stem).proof()])
+}
+
+pub fn is_tree(result: &RunResult) -> bool {
+    result.proof.job().world.has_tree_as_output()
 }
 
 impl ResultFiles {
     pub fn new(
-        args: &RunArgs,
-        step: &JobStep,
-        places: ResultPlaces,
+        out: &Path,
         slices: &[InputFile],
+        new_files: NewFiles,
         session: &Session,
-    ) -> Self {
-        let new_files = new_files(slices, [step], session);
-        let world = args.inputs.world.or(WorldSettings::default());
-        let new_files = new_files.with_time(world.time_unix_ms / 1_000);
-        let workload = args.workload.as_deref().and_then(built_in_named);
-        let workload_args = workload.map(|_| args.inputs.joined()).unwrap_or_default();
-        Self { places, new_files, workload_args }
+    ) -> anyhow::Result<Self> {
+        let (places, made) = (result_places(out, slices)?, session.made_files());
+        let (workload_args, origin, replaced) = Default::default();
+        Ok(Self { places, new_files, made, workload_args, origin, replaced })
+    }
+
+    pub fn with_origin(self, origin: Vec<u8>) -> Self {
+        Self { origin, ..self }
+    }
+
+    /// Warns of the replaced results, which were of `other` origins.
+    pub fn warn_of_replaced(&self, other: &str) {
+        let replaced = self.replaced.take();
+        if !replaced.is_empty() {
+            let warning = format!(
+                "replaced the results of {other}: {}; to keep both, choose another --out",
+                first_of(&replaced)
+            );
+            print_error("warning", &warning);
+        }
     }
 
     pub fn layout(&self, file: &Path) -> ResultLayout {
@@ -64,20 +87,27 @@ impl ResultFiles {
         let proof = result.proof.to_bytes();
         let layout = self.layout(file);
         // A proof that must stay keeps its output.
-        let has_proof = match self.new_files.digest_of_earlier(&layout.proof()) {
-            Some(earlier) if earlier == Digest::of(&proof) => true,
-            _ => self.new_files.check_write(&layout.proof(), &proof).map(|()| false)?,
-        };
+        let (digest, earlier) =
+            (Digest::of(&proof), self.new_files.digest_of_earlier(&layout.proof()));
+        let has_proof = earlier == Some(digest);
+        if !has_proof {
+            self.new_files.check_write(&layout.proof(), &proof)?;
+        }
         // The output is first, because it fails most often. The former proof then stays.
         self.write_output(&layout, result)?;
         match certificate {
             Some(certificate) => self.new_files.write(&layout.certificate(), certificate)?,
             None => self.new_files.remove(&layout.certificate())?,
         }
-        if has_proof && self.new_files.keep(&layout.proof(), &Digest::of(&proof)) {
-            return Ok(());
+        if !(has_proof && self.new_files.keep(&layout.proof(), &digest)) {
+            self.new_files.write(&layout.proof(), &proof)?;
         }
-        self.new_files.write(&layout.proof(), &proof)
+        let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
+        let origin = [path.as_os_str().as_encoded_bytes(), &self.origin].join(&0);
+        if self.made.note_origin(&digest, &origin, earlier) {
+            self.replaced.borrow_mut().push(layout.proof().display().to_string());
+        }
+        Ok(())
     }
 
     /// A result comes without its output if that is the [earlier one](Self::earlier_output).

@@ -1,0 +1,38 @@
+"""`node exec` with Go's formatter on a project of 2,000 files, of which it lists those that it would
+change. Both sides have optimised code. The time is that of the whole command.
+"""
+
+import os
+from collections.abc import Iterator
+
+from measuring import CACHE, WASMTIME, Bench, Row, timed
+
+GO = CACHE / "programs/go/go"
+FILES = 2000
+# Makes a run of the peer last about 2 s.
+FUNCTIONS_PER_FILE = 16
+
+
+def rows(bench: Bench) -> Iterator[Row]:
+    node, project = bench.node(), bench.directory()
+    tool, compiled = node.work / "gofmt.wasm", node.work / "gofmt.cwasm"
+    target = [f"GOROOT={GO}", "GOOS=wasip1", "GOARCH=wasm", "GOTOOLCHAIN=local"]
+    timed("env", *target, GO / "bin/go", "build", "-o", tool, "cmd/gofmt")
+    timed(WASMTIME, "compile", tool, "-o", compiled)
+    for number in range(bench.count(FILES, 20)):
+        body = f"{{\nif a>{number}{{return a*2}}\nreturn 0}}\n"
+        functions = (f"func f{it}(a int)int{body}" for it in range(FUNCTIONS_PER_FILE))
+        os.makedirs(directory := project / f"package{number // 20}", exist_ok=True)
+        (directory / f"file{number}.go").write_text("package p\n" + "".join(functions))
+    mount = ["--dir", f"{project}::/"]
+
+    def exec_s(*options: str) -> float:
+        return timed(node.program, "--data-dir", node.data, "exec", *mount, *options, tool, "-l", ".").wall_ms / 1000
+
+    def wasmtime_s() -> float:
+        return timed(WASMTIME, "run", "--allow-precompiled", *mount, compiled, "-l", ".").wall_ms / 1000
+
+    bench.optimise(node, "module", "add", tool)
+    run, repeat, theirs = bench.medians(9, lambda: exec_s("--no-cache"), exec_s, wasmtime_s)
+    yield Row("a run", "s", run, theirs, "`wasmtime run`", ratio_max=1.5)
+    yield Row("its unchanged repeat", "s", repeat, theirs, "`wasmtime run`", ratio_max=0.1)

@@ -1,0 +1,119 @@
+//! `node exec`: runs a program as a process, on a private copy of its directories.
+
+mod options;
+mod job;
+mod changes;
+mod streams;
+mod diff;
+mod write;
+mod save;
+
+use std::path::Path;
+
+use anyhow::Context as _;
+
+use self::changes::ChangesArchive;
+use self::job::ProcessJob;
+pub use self::options::{EXEC_EXAMPLES, ExecArgs};
+use self::save::SavedResult;
+use self::streams::StreamPrinter;
+use self::write::CheckedChanges;
+use crate::{ExitStatus, print_error};
+use compute_files::Spool;
+use compute_files::output_directory::make_output_directory;
+use compute_interface::terminal::{is_broken_pipe, on_interrupt};
+use compute_remote::{BatchClient, Session, with_silent_client};
+use compute_runner::batch::Failure;
+use compute_runner::{RunAnswer, RunResult, remarks_in};
+use compute_sandbox::{Outcome, SandboxError};
+use compute_write_back::PlanRecords;
+
+/// The exit codes of `timeout`, and those that a shell shows for `SIGABRT` and `SIGPIPE`.
+const LIMIT: u8 = 124;
+pub const EXEC_ERROR: u8 = 125;
+const TRAP: u8 = 134;
+const CLOSED_PIPE: u8 = 141;
+
+/// Executes the command, and returns its exit code.
+pub fn exec(args: &ExecArgs, session: &Session) -> u8 {
+    run(args, session).unwrap_or_else(|error| {
+        if is_broken_pipe(&error) {
+            return CLOSED_PIPE;
+        }
+        print_error("error", &format_args!("{error:#}"));
+        let failure = error.downcast_ref::<Failure>();
+        let is_timeout = failure.is_some_and(|it| it.code == SandboxError::Deadline.code());
+        if is_timeout { LIMIT } else { EXEC_ERROR }
+    })
+}
+
+fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
+    args.check()?;
+    let records = PlanRecords::in_state(&session.state);
+    records.recover()?;
+    args.out.as_deref().map(make_output_directory).transpose()?;
+    let mut job = ProcessJob::new(args, session)?;
+    let run_guest = async |client| run_guest(&mut job, &client, session).await;
+    let Some(answer) = with_silent_client(session, run_guest)? else {
+        return Ok(ExitStatus::Interrupted as u8);
+    };
+    // A transaction is short, and ends before the command does.
+    if !args.write {
+        on_interrupt(|| std::process::exit(ExitStatus::Interrupted as i32))?;
+    }
+
+    let result = ChangesArchive::of(&answer.result)?;
+    let changes = result.changes(&job.project)?;
+    let code = exit_code(args, &answer.result);
+    if args.diff {
+        diff::print_all(&changes, &result.streams().output)?;
+    }
+    // A refusal must not replace the pack of an earlier command.
+    let transaction =
+        args.write.then(|| CheckedChanges::new(&changes, args, &job.project, &records));
+    let transaction = transaction.transpose()?.flatten();
+    if let Some(out) = &args.out {
+        SavedResult { args, job: &job, answer: &answer, session }.write(out)?;
+    }
+    transaction.map(|transaction| transaction.apply(&records)).transpose()?;
+    changes::list(&changes, args);
+    result.note_scratch(args);
+    Ok(code)
+}
+
+/// Runs the guest without standard input. Only if it asks for that, reads it and starts again.
+async fn run_guest(
+    job: &mut ProcessJob,
+    client: &BatchClient,
+    session: &Session,
+) -> anyhow::Result<RunAnswer> {
+    let mut printer = StreamPrinter::default();
+    let answer = printer.follow(client, job.request.clone()).await?;
+    if answer.result.outcome != Outcome::InputRange {
+        return Ok(answer);
+    }
+    let bytes_max = session.node.config()?.slice_bytes_max;
+    let mut spool: Spool = std::mem::take(&mut job.spool);
+    let read = move || (spool.copy_of(Path::new("-"), bytes_max), spool);
+    let copy;
+    (copy, job.spool) = tokio::task::spawn_blocking(read).await?;
+    job.set_input(copy?.context("standard input has no copy")?);
+    printer.follow(client, job.request.clone()).await
+}
+
+/// Returns the exit code for a result, and tells what the node knows about a failure.
+fn exit_code(args: &ExecArgs, result: &RunResult) -> u8 {
+    let code = match result.outcome {
+        Outcome::Done => return 0,
+        // A process has only eight bits, and a failure must not look like a success.
+        Outcome::Failed(code) => code.to_le_bytes()[0].max(1),
+        Outcome::OutOfGas | Outcome::MemoryLimit | Outcome::OutputLimit => LIMIT,
+        Outcome::BadRootTree => EXEC_ERROR,
+        _ => TRAP,
+    };
+    if !matches!(result.outcome, Outcome::Failed(_)) {
+        print_error("error", &format_args!("`{}`: {}", args.program().display(), result.outcome));
+    }
+    remarks_in(&result.log).iter().for_each(|remark| print_error("note", remark));
+    code
+}

@@ -1,0 +1,159 @@
+//! The output `changes` of a guest, as changes of its user's files.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+
+use super::options::ExecArgs;
+use crate::print_error;
+use compute_files::left_out::first_of;
+use compute_files::project::{Project, ProjectMount};
+use compute_runner::RunResult;
+use compute_sandbox::process::{
+    LINKS, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, SeparateStreams, WRITTEN,
+};
+use compute_sandbox::{ArchiveContent, read_archive};
+
+#[derive(Clone, PartialEq, Eq)]
+pub enum TreeEntry<'a> {
+    File(&'a [u8]),
+    Directory,
+    Link(Vec<u8>),
+}
+
+pub type TreeEntries<'a> = BTreeMap<PathBuf, TreeEntry<'a>>;
+
+/// A path that the guest has written or removed. A file may have the same bytes as before.
+pub struct GuestChange<'a> {
+    pub mount: &'a ProjectMount,
+    pub below: PathBuf,
+    pub before: Option<TreeEntry<'a>>,
+    pub after: Option<TreeEntry<'a>>,
+}
+
+/// The entries of an output.
+pub struct ChangesArchive<'a>(TreeEntries<'a>);
+
+impl<'a> ChangesArchive<'a> {
+    pub fn of(result: &'a RunResult) -> anyhow::Result<Self> {
+        entries_of(result.output.as_deref().context("the node sent no output")?).map(Self)
+    }
+
+    pub fn streams(&self) -> SeparateStreams {
+        let [output, error, order] =
+            [STDOUT, STDERR, ORDER].map(|name| match self.0.get(Path::new(name)) {
+                Some(TreeEntry::File(bytes)) => bytes.to_vec(),
+                _ => Vec::new(),
+            });
+        SeparateStreams { output, error, order }
+    }
+
+    /// Tells a user who wants the changes of files that look like those of the project.
+    pub fn note_scratch(&self, args: &ExecArgs) {
+        if let Some(TreeEntry::File(names)) = self.0.get(Path::new(SCRATCH))
+            && (args.write || args.diff)
+        {
+            let names = String::from_utf8_lossy(names);
+            let paths = Vec::from_iter(names.split_terminator('\0').map(|it| format!("tmp/{it}")));
+            let remedy = "to keep them, create `tmp` in the guest's top directory";
+            let note = format!("files in the scratch directory are dropped: {}", first_of(&paths));
+            print_error("note", &format_args!("{note}; {remedy}"));
+        }
+    }
+
+    /// Returns the changes in the order of their paths.
+    pub fn changes(&self, project: &'a Project) -> anyhow::Result<Vec<GuestChange<'a>>> {
+        let first = entries_of(&project.tree.archive)?;
+        let mut last: BTreeMap<&Path, Option<TreeEntry<'a>>> = BTreeMap::new();
+        for (name, entry) in &self.0 {
+            let mut names = name.iter();
+            let (top, path) = (names.next().and_then(OsStr::to_str), names.as_path());
+            match (top, entry) {
+                (Some(WRITTEN), TreeEntry::Directory) if project.is_above_mount(path) => continue,
+                (Some(WRITTEN), _) => last.insert(path, Some(entry.clone())),
+                // A directory that has only new links is new too.
+                (Some(LINKS), TreeEntry::Directory) if !project.is_above_mount(path) => {
+                    last.insert(path, Some(TreeEntry::Directory))
+                }
+                (Some(LINKS), TreeEntry::File(target)) => {
+                    last.insert(path, Some(TreeEntry::Link(target.to_vec())))
+                }
+                (Some(REMOVED), TreeEntry::File(_)) => last.insert(path, None),
+                _ => continue,
+            };
+        }
+        // All that was below a directory is gone with it.
+        let is_gone = |path: &&PathBuf| {
+            let mut above = path.ancestors().skip(1).filter_map(|above| last.get(above));
+            above.any(|entry| *entry != Some(TreeEntry::Directory))
+        };
+        let gone = Vec::from_iter(first.keys().filter(is_gone));
+        last.extend(gone.into_iter().map(|path| (path.as_path(), None)));
+
+        let mut changes = Vec::new();
+        for (path, after) in last {
+            let before = first.get(path).cloned();
+            if before != after || matches!(after, Some(TreeEntry::File(_))) {
+                let outside = || format!("the guest has changed `/{}`", path.display());
+                let (mount, below) = project.mount_of(path).with_context(outside)?;
+                changes.push(GuestChange { mount, below: below.to_owned(), before, after });
+            }
+        }
+        Ok(changes)
+    }
+}
+
+impl GuestChange<'_> {
+    /// Returns the path as its user knows it.
+    pub fn shown(&self) -> PathBuf {
+        self.mount.shown(&self.below)
+    }
+
+    pub fn differs(&self) -> bool {
+        self.before != self.after
+    }
+}
+
+pub fn entries_of(archive: &[u8]) -> anyhow::Result<TreeEntries<'_>> {
+    let mut entries = BTreeMap::new();
+    if archive.is_empty() {
+        return Ok(entries);
+    }
+    read_archive(archive, |entry| {
+        let names = Path::new(OsStr::from_bytes(&entry.path)).iter().filter(|name| *name != ".");
+        let content = match entry.content {
+            ArchiveContent::Directory => TreeEntry::Directory,
+            ArchiveContent::File(part) => TreeEntry::File(&archive[part]),
+            ArchiveContent::Link(target) | ArchiveContent::SameFile(target) => {
+                TreeEntry::Link(target)
+            }
+        };
+        entries.insert(names.collect(), content);
+        anyhow::Ok(())
+    })?;
+    Ok(entries)
+}
+
+/// Lists the changes on standard error, unless the diff has shown them.
+pub fn list(changes: &[GuestChange<'_>], args: &ExecArgs) {
+    for change in changes.iter().filter(|change| change.differs() && !args.diff) {
+        let (verb, entry) = match (&change.before, &change.after) {
+            (None, after) => ("created", after),
+            (before, None) => ("removed", before),
+            (_, after) => ("changed", after),
+        };
+        let end = if *entry == Some(TreeEntry::Directory) { "/" } else { "" };
+        // A note has told why this directory stays.
+        if args.write && change.after.is_none() && change.mount.real.join(&change.below).exists() {
+            continue;
+        }
+        print_error(verb, &format_args!("{}{end}", change.shown().display()));
+    }
+    if !args.write && changes.iter().any(GuestChange::differs) {
+        let diff = if args.diff { "" } else { "--diff shows the changes, and " };
+        print_error("note", &format_args!("nothing is written; {diff}--write applies them"));
+    }
+}

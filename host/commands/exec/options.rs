@@ -1,0 +1,140 @@
+//! The options of `node exec`.
+
+use std::ffi::{OsStr, OsString};
+use std::path::{Path, PathBuf};
+
+use anyhow::ensure;
+use clap::Args;
+use clap::builder::{OsStringValueParser, TypedValueParser as _};
+
+use crate::proof::EnvironmentArgs;
+use compute_base::quantity::{count, time_ms};
+use compute_base::random::random_bytes;
+use compute_base::time::system_clock;
+use compute_files::project::GuestDirectory;
+use compute_interface::exclude::ExcludePatterns;
+use compute_jobs::job::LimitsChoice;
+
+#[derive(Args)]
+pub struct ExecArgs {
+    /// The program (.wasm, .wat, .py, .js or a stored module). Each word after it is its argument
+    #[arg(required = true, trailing_var_arg = true, value_name = "PROGRAM [ARG]")]
+    program_and_args: Vec<OsString>,
+    /// Give the guest a private copy of this directory, without `.git`; `.` is its working
+    /// directory; may be repeated
+    #[arg(long = "dir", value_name = "HOST[::GUEST]")]
+    #[arg(value_parser = OsStringValueParser::new().try_map(GuestDirectory::parse))]
+    pub(super) directories: Vec<GuestDirectory>,
+    /// Leave the matches out of the directories, in the syntax of .gitignore; may be repeated
+    #[arg(long, value_name = "PATTERN", requires = "directories")]
+    pub(super) exclude: Vec<String>,
+    /// Print the changes of the guest as a unified diff, after its output
+    #[arg(long, requires = "directories")]
+    pub(super) diff: bool,
+    /// Apply all changes of the guest as one transaction, if it has exited by itself
+    #[arg(long, requires = "directories")]
+    pub(super) write: bool,
+    /// Let --write change the hidden files and directories that match, which may run code outside
+    /// the sandbox; may be repeated
+    #[arg(long, value_name = "PATTERN", requires = "write")]
+    write_hidden: Vec<String>,
+    /// A variable of the guest's environment; without a value, that of this process; may be
+    /// repeated
+    #[arg(short = 'e', long = "env", value_name = "NAME[=VALUE]", value_parser = parse_variable)]
+    variables: Vec<String>,
+    /// Seed of the guest's random bytes, or `random`
+    #[arg(long, value_name = "N", default_value = "0", value_parser = parse_seed)]
+    pub(super) seed: u64,
+    /// Time at which the guest starts, such as 2026-01-31T12:00:00Z, or `now` [default: 2000-01-01]
+    #[arg(long = "time", value_name = "TIME", value_parser = parse_time)]
+    pub(super) time_unix_ms: Option<u64>,
+    #[command(flatten)]
+    pub(super) limits: LimitsChoice,
+    /// Run the guest again, even if its result is known
+    #[arg(long)]
+    pub(super) no_cache: bool,
+    /// Save the result in DIR, as PROGRAM.proof and PROGRAM.output; with --write, as the pack
+    /// PROGRAM.proof.zip, which also has the former files
+    #[arg(short, long, value_name = "DIR")]
+    pub(super) out: Option<PathBuf>,
+    #[command(flatten)]
+    environment: EnvironmentArgs,
+}
+
+pub const EXEC_EXAMPLES: &str = "\
+Examples:
+  cat names.txt | node exec sort.wasm -r
+  node exec --dir . --diff fmt.wasm -w src
+  node exec --dir . --write fmt.wasm -w src
+  node exec --dir . --dir ../lib::/lib --exclude target --env CC build.wasm
+  CARGO_TARGET_WASM32_WASIP1_RUNNER='node exec' cargo test --target wasm32-wasip1
+
+Standard input is read to its end, and only if the guest uses it. An unchanged repeat is replayed
+from the cache.
+
+Exit codes: that of the guest, or else 124 a limit, 125 an error of the node, 130 interrupted, 134 a
+trap, 141 a closed pipe.";
+
+impl ExecArgs {
+    pub(super) fn program(&self) -> &Path {
+        Path::new(&self.program_and_args[0])
+    }
+
+    pub(super) fn guest_args(&self) -> &[OsString] {
+        &self.program_and_args[1..]
+    }
+
+    pub(super) fn hidden_patterns(&self) -> anyhow::Result<ExcludePatterns> {
+        ExcludePatterns::of_option("--write-hidden", &self.write_hidden)
+    }
+
+    /// Returns the variables as a job has them. One that this process lacks is not inherited.
+    pub(super) fn environment(&self) -> Vec<u8> {
+        let with_value = |variable: &String| match variable.contains('=') {
+            true => Some(variable.into()),
+            false => Some([variable.into(), std::env::var_os(variable)?].join(OsStr::new("="))),
+        };
+        let variables = self.variables.iter().filter_map(with_value);
+        Vec::from_iter(variables.map(OsString::into_encoded_bytes)).join(&0)
+    }
+
+    /// Returns whether a pack has the variables. Those that the user has spelled out are no secret.
+    pub(super) fn packs_environment(&self) -> Option<bool> {
+        let are_spelled = self.variables.iter().all(|variable| variable.contains('='));
+        self.environment.choice().or(are_spelled.then_some(true))
+    }
+
+    /// Refuses each mistake that would otherwise show only after the run.
+    pub(super) fn check(&self) -> anyhow::Result<()> {
+        self.hidden_patterns()?;
+        ensure!(self.program() != "-", "standard input is the guest's; name the program's file");
+        ensure!(
+            self.out.as_deref() != Some(Path::new("-")),
+            "`exec` prints the output anyway; omit `--out -`, or name a directory"
+        );
+        let makes_pack = self.write && self.out.is_some();
+        ensure!(
+            makes_pack || self.environment.choice().is_none(),
+            "--with-env and --without-env concern a pack; add --write and --out"
+        );
+        ensure!(
+            !makes_pack || self.packs_environment().is_some(),
+            "the pack of --out would have inherited variables, which may be secrets; add \
+            --with-env to include them, or --without-env"
+        );
+        Ok(())
+    }
+}
+
+fn parse_variable(text: &str) -> Result<String, &'static str> {
+    let has_name = !text.is_empty() && !text.starts_with('=');
+    has_name.then(|| text.to_owned()).ok_or("NAME or NAME=VALUE is expected, such as LANG=C")
+}
+
+fn parse_seed(text: &str) -> anyhow::Result<u64> {
+    Ok(if text == "random" { u64::from_le_bytes(random_bytes()?) } else { count(text)? })
+}
+
+fn parse_time(text: &str) -> anyhow::Result<u64> {
+    Ok(if text == "now" { system_clock() } else { time_ms(text)? })
+}

@@ -1,0 +1,115 @@
+//! `--out`: saves the result of `node exec` with its proof.
+
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+
+use super::job::ProcessJob;
+use super::options::ExecArgs;
+use crate::print_error;
+use crate::proof::{Disclosure, write_pack};
+use crate::proof_args::{JobArgs, ProofArgs};
+use crate::result_files::ResultFiles;
+use compute_base::digest::Digest;
+use compute_files::inputs::{InputFile, InputFilter};
+use compute_files::{NewFiles, Spool};
+use compute_layout::ResultLayout;
+use compute_remote::Session;
+use compute_runner::RunAnswer;
+use compute_runner::batch::AssetSource;
+use compute_sandbox::process::STANDARD_INPUT;
+use compute_verifier::pack::{PackContents, PackOptions};
+use compute_verifier::{Evidence, HeldFiles, JobParts, Signers};
+
+const REMEDY: &str = "choose another directory with --out";
+
+pub struct SavedResult<'a> {
+    pub args: &'a ExecArgs,
+    pub job: &'a ProcessJob,
+    pub answer: &'a RunAnswer,
+    pub session: &'a Session,
+}
+
+impl SavedResult<'_> {
+    /// A pack replaces the files of an earlier result, which could no longer be verified.
+    pub fn write(&self, out: &Path) -> anyhow::Result<()> {
+        let layout = ResultLayout::of_input(out, self.args.program());
+        let pack = layout.proof().with_added_extension("zip");
+        if !self.args.write {
+            return self.write_files(out);
+        }
+        self.write_pack(&pack).with_context(|| format!("cannot save `{}`", pack.display()))?;
+        let new_files = self.new_files();
+        [layout.proof(), layout.output()].iter().try_for_each(|path| new_files.remove(path))
+    }
+
+    fn new_files(&self) -> NewFiles {
+        let new_files = NewFiles::new(self.session.made_files(), [self.args.program()], REMEDY);
+        new_files.with_time(self.job.request.world.time_unix_ms / 1_000)
+    }
+
+    fn write_files(&self, out: &Path) -> anyhow::Result<()> {
+        let program = self.args.program();
+        let inputs = [InputFile::regular(program)];
+        let files = ResultFiles::new(out, &inputs, self.new_files(), self.session)?;
+        let files = files.with_origin(self.job.request.args.0.clone());
+        files.write(program, self.answer, None)?;
+        files.warn_of_replaced("other arguments");
+        Ok(())
+    }
+
+    fn write_pack(&self, pack: &Path) -> anyhow::Result<()> {
+        let (program, request) = (self.args.program(), &self.job.request);
+        let scratch = tempfile::tempdir().context("cannot create a directory; set TMPDIR")?;
+        self.write_files(scratch.path())?;
+        let input = scratch.path().join("stdin");
+        std::fs::hard_link(&self.job.input, &input)
+            .or_else(|_| std::fs::copy(&self.job.input, &input).map(drop))?;
+        let held = HeldFiles {
+            proof: ResultLayout::of_input(scratch.path(), program).proof(),
+            inputs: vec![input],
+            filter: InputFilter::default(),
+            outputs: Vec::new(),
+        };
+        let mut spool = Spool::default();
+        let parts = self.job_parts(&mut spool)?;
+        let options =
+            PackOptions { is_complete: false, with_environment: self.args.packs_environment() };
+        let signers = Signers::new(self.session, None)?;
+        let evidence = Evidence::read(held, &parts)?;
+        let mut contents = PackContents::of_proof(&evidence, &signers, &parts, options)?;
+
+        let mut named = self.job.project.tree.sources.clone();
+        named.push(program.to_owned());
+        named.extend((request.world.input_name == STANDARD_INPUT).then(|| "/dev/stdin".into()));
+        let disclosure = Disclosure {
+            noun: "pack",
+            named,
+            has_chosen_environment: true,
+            has_chosen_hidden: true,
+            is_from_pack: true,
+        };
+        let listing = write_pack(&mut contents, &disclosure, pack, self.new_files())?.listing;
+        print_error("saved", &format_args!("{}, which has:", pack.display()));
+        Ok(io::stderr().write_all(listing.as_bytes())?)
+    }
+
+    /// Returns the parts of the job, as if they had come with a pack.
+    fn job_parts(&self, spool: &mut Spool) -> anyhow::Result<JobParts> {
+        let request = &self.job.request;
+        let job = JobArgs { modules: vec![self.job.module.clone()], ..JobArgs::default() };
+        let mut parts = ProofArgs { job, ..ProofArgs::default() }.job_parts(self.session)?;
+        for text in [&request.args.0, &request.world.environment] {
+            parts.packed.insert(Digest::of(text), spool.keep(text)?);
+        }
+        let digests = self.answer.result.proof.job().assets.iter().copied();
+        for (digest, (_, source)) in digests.zip(&request.assets) {
+            if let AssetSource::File(path) = source {
+                let path: PathBuf = path.clone().into_path();
+                parts.packed.insert(digest, path);
+            }
+        }
+        Ok(parts)
+    }
+}

@@ -1,0 +1,185 @@
+//! `--write`: turns the changes of a guest into one transaction, or refuses all of them.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, anyhow, ensure};
+
+use super::changes::{GuestChange, TreeEntry, entries_of};
+use super::options::ExecArgs;
+use crate::print_error;
+use compute_base::digest::Digest;
+use compute_base::text::shell_word;
+use compute_base::time::system_clock;
+use compute_files::inputs::is_hidden;
+use compute_files::project::Project;
+use compute_interface::exclude::ExcludePatterns;
+use compute_view::session::StepFile;
+use compute_write_back::{
+    GuestView, NewContents, PlanRecords, TargetDirectory, WritePlan, WriteRefusal,
+};
+
+/// The directory in which `node` looks for its config, and so for programs to trust.
+const LOCAL_DATA: &str = "node-data";
+
+/// The rules of this command are checked before there is a plan.
+struct ProjectView {
+    /// The files and directories that the guest has got, by their paths in the plan.
+    first: HashMap<String, StepFile>,
+    top: PathBuf,
+}
+
+impl GuestView for ProjectView {
+    fn hides(&self, path: &str) -> bool {
+        !self.first.contains_key(path) && self.top.join(path).symlink_metadata().is_ok()
+    }
+
+    fn forbids(&self, _: &str) -> Option<String> {
+        None
+    }
+}
+
+/// A transaction that nothing refuses so far.
+pub struct CheckedChanges<'a> {
+    target: TargetDirectory,
+    plan: WritePlan,
+    view: ProjectView,
+    contents: NewContents<'a>,
+    /// A note on the directories that the guest has removed, and that stay.
+    spared: Option<String>,
+}
+
+impl<'a> CheckedChanges<'a> {
+    /// Returns `None` if there is nothing to write.
+    pub fn new(
+        changes: &[GuestChange<'a>],
+        args: &ExecArgs,
+        project: &Project,
+        records: &PlanRecords,
+    ) -> anyhow::Result<Option<Self>> {
+        let allowed =
+            allowed_changes(changes, &args.hidden_patterns()?, project).map_err(refused)?;
+        let Some(top) = common_directory(&allowed) else { return Ok(None) };
+        let (target, view) = (records.target(top.to_owned()), ProjectView::new(project, top)?);
+        let mut plan = plan_of(&allowed, top)?;
+        let sides = allowed.iter().flat_map(|change| [&change.before, &change.after]).flatten();
+        let contents = sides.map(content).collect();
+        let spared = target.spare_directories(&mut plan, &view);
+        target.choose_modes(&mut plan, &Vec::from_iter(view.first.values().cloned()), &contents);
+        target.drop_refused_touches(&mut plan, &view);
+        target.check(&plan, &view).map_err(refused)?;
+        Ok(Some(Self { target, plan, view, contents, spared }))
+    }
+
+    pub fn apply(self, records: &PlanRecords) -> anyhow::Result<()> {
+        let Self { target, plan, view, contents, spared } = self;
+        let missed = records.write(&target, plan, &view, &contents)?.map_err(refused)?;
+        spared.iter().for_each(|note| print_error("note", note));
+        ensure!(missed.is_empty(), "only some changes are written: {}", missed.join("; "));
+        Ok(())
+    }
+}
+
+/// A file and a directory of one name have two paths in a plan.
+fn plan_of(changes: &[&GuestChange<'_>], top: &Path) -> anyhow::Result<WritePlan> {
+    let mut plan = WritePlan::default();
+    for change in changes {
+        let real = change.mount.real.join(&change.below);
+        if let Some(before) = &change.before {
+            let planned = plan.changes.entry(plan_path(&real, top, before)?).or_default();
+            planned.before = Some(digest(before));
+        }
+        if let Some(after) = &change.after {
+            let planned = plan.changes.entry(plan_path(&real, top, after)?).or_default();
+            planned.after = Some(digest(after));
+            // `make` expects a new time also of a target with the same bytes.
+            planned.modified_unix_ms = (!change.differs()).then(system_clock);
+        }
+    }
+    Ok(plan)
+}
+
+fn refused(refusal: WriteRefusal) -> anyhow::Error {
+    refusal.lines().for_each(|line| print_error("refused", &line));
+    anyhow!("no change is written, because some are refused")
+}
+
+/// Returns the changes to make. A new time alone is no reason to refuse the others.
+fn allowed_changes<'a, 'b>(
+    changes: &'a [GuestChange<'b>],
+    hidden: &ExcludePatterns,
+    project: &Project,
+) -> Result<Vec<&'a GuestChange<'b>>, WriteRefusal> {
+    let mut refusal = WriteRefusal::default();
+    let mut allowed = Vec::new();
+    for change in changes {
+        match objection(change, hidden, project) {
+            None => allowed.push(change),
+            Some(why) if change.differs() => refusal.add(&change.shown().to_string_lossy(), &why),
+            Some(_) => {}
+        }
+    }
+    refusal.into_result().map(|()| allowed)
+}
+
+fn objection(
+    change: &GuestChange<'_>,
+    hidden: &ExcludePatterns,
+    project: &Project,
+) -> Option<String> {
+    let GuestChange { mount, below, before, after } = change;
+    let mut sides = [before, after].into_iter().flatten();
+    let is_directory = sides.clone().any(|entry| *entry == TreeEntry::Directory);
+    if sides.any(|entry| matches!(entry, TreeEntry::Link(_))) {
+        return Some("a link is never written, replaced or removed; do that yourself".into());
+    }
+    if *below == Path::new("") {
+        return Some("a directory of --dir stays; give --dir the one above it".into());
+    }
+    if let Some(why) = project.omits(mount, below, is_directory) {
+        return Some(format!("left out of the guest's directory: {why}"));
+    }
+    let paths = || below.ancestors().take_while(|path| *path != "");
+    let needs_option = |path: &&Path| is_hidden(path) || path.ends_with(LOCAL_DATA);
+    let hidden_top = paths().filter(needs_option).last()?;
+    let is_named = paths().any(|path| hidden.excludes(path, is_directory || path != below));
+    (!is_named).then(|| {
+        let pattern = shell_word(Path::new("/").join(hidden_top));
+        format!("it could run code outside the sandbox; if --diff shows no harm, add `--write-hidden {pattern}`")
+    })
+}
+
+/// Returns the deepest directory that has the mounts of all changes.
+fn common_directory<'a>(changes: &[&GuestChange<'a>]) -> Option<&'a Path> {
+    let mut above = changes.first()?.mount.real.ancestors();
+    above.find(|top| changes.iter().all(|change| change.mount.real.starts_with(top)))
+}
+
+impl ProjectView {
+    fn new(project: &Project, top: &Path) -> anyhow::Result<Self> {
+        let mut first = HashMap::new();
+        for (guest, entry) in entries_of(&project.tree.archive)? {
+            let real = project.mount_of(&guest).map(|(mount, below)| mount.real.join(below));
+            if let Some(Ok(path)) = real.map(|real| plan_path(&real, top, &entry)) {
+                let (bytes, blake3) = (content(&entry).len() as u64, digest(&entry));
+                first.insert(path.clone(), StepFile { path, bytes, blake3, modified_unix_ms: 0 });
+            }
+        }
+        Ok(Self { first, top: top.to_owned() })
+    }
+}
+
+fn plan_path(real: &Path, top: &Path, entry: &TreeEntry<'_>) -> anyhow::Result<String> {
+    let path = real.strip_prefix(top)?.to_str().with_context(|| {
+        format!("the path of `{}` is not UTF-8; write to one --dir at a time", real.display())
+    })?;
+    Ok(if *entry == TreeEntry::Directory { format!("{path}/") } else { path.to_owned() })
+}
+
+fn content<'a>(entry: &TreeEntry<'a>) -> &'a [u8] {
+    if let TreeEntry::File(bytes) = entry { bytes } else { &[] }
+}
+
+fn digest(entry: &TreeEntry<'_>) -> Digest {
+    Digest::of(content(entry))
+}

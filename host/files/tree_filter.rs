@@ -1,0 +1,83 @@
+//! `TreeFilter`: the entries that a command leaves out of the directories of its guest.
+
+use std::collections::HashSet;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use compute_interface::exclude::{ExcludePatterns, UNREADABLE_REMEDY};
+
+use crate::earlier_results::is_result;
+use crate::inputs::InputFilter;
+use crate::listing::WalkedEntry;
+use crate::listing::WalkedKind::Directory;
+use crate::output_directory::TEMPORARY;
+
+#[derive(Clone, Default)]
+pub struct TreeFilter {
+    exclude: Vec<String>,
+    /// The directory of the results.
+    pub out: Option<PathBuf>,
+}
+
+impl TreeFilter {
+    pub const fn new(exclude: Vec<String>, out: Option<PathBuf>) -> Self {
+        Self { exclude, out }
+    }
+
+    pub fn of_inputs(filter: &InputFilter, out: Option<&Path>) -> Self {
+        Self::new(filter.patterns().to_vec(), out.map(Path::to_owned))
+    }
+
+    pub(crate) fn patterns(&self) -> anyhow::Result<ExcludePatterns> {
+        ExcludePatterns::new(&self.exclude)
+    }
+
+    /// Returns the filters with which the run of `proof` can have read the directories `tops`. A
+    /// proof does not name its `--out`, which is one of the directories above it.
+    pub(crate) fn for_proof(&self, proof: &Path, tops: &[&Path]) -> Vec<Self> {
+        let proof = proof.canonicalize().unwrap_or_default();
+        let with_out = |out: &Path| Self { out: Some(out.to_owned()), ..self.clone() };
+        let filters = proof.ancestors().filter(|above| above.is_dir()).map(with_out);
+        let is_inside = |filter: &Self| tops.iter().any(|top| filter.out_below(top).is_some());
+        filters.filter(is_inside).chain([self.clone()]).collect()
+    }
+
+    /// Returns the path of the results' directory below `top`, if it exists there.
+    pub(crate) fn out_below(&self, top: &Path) -> Option<PathBuf> {
+        let out = self.out.as_ref()?.canonicalize().ok()?;
+        Some(out.strip_prefix(top.canonicalize().ok()?).ok()?.to_owned())
+    }
+}
+
+/// Returns whether a command has written this entry of its `--out`, or is writing it.
+pub(crate) fn is_of_command(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().as_encoded_bytes();
+    // `tempfile` adds six characters. `.node-version` is a file of many projects.
+    let is_temporary = name.strip_prefix(TEMPORARY.as_bytes()).is_some_and(|it| it.len() == 6);
+    is_temporary || is_result(path)
+}
+
+/// Removes the directories below `out` that have only `results`. A guest may write to `out` itself.
+pub(crate) fn drop_emptied(entries: &mut Vec<WalkedEntry>, out: &Path, results: &[PathBuf]) {
+    let above = results.iter().flat_map(|it| it.ancestors().take_while(|above| *above != out));
+    let mut emptied: HashSet<&Path> = above.collect();
+    for entry in entries.iter() {
+        if entry.kind != Directory || !emptied.contains(&*entry.path) {
+            let mut above = entry.path.ancestors().skip(1);
+            while above.next().is_some_and(|directory| emptied.remove(directory)) {}
+        }
+    }
+    entries.retain(|entry| !emptied.contains(&*entry.path));
+}
+
+/// Adds the remedy for an unreadable entry of a directory that a filter applies to.
+pub(crate) fn with_remedy(error: anyhow::Error, has_filter: bool) -> anyhow::Error {
+    let remedy = match has_filter {
+        true => UNREADABLE_REMEDY,
+        false => "make it readable, or name an archive without it, from `tar --exclude`",
+    };
+    match error.downcast_ref().map(io::Error::kind) {
+        Some(io::ErrorKind::PermissionDenied) => anyhow::anyhow!("{error:#}; {remedy}"),
+        _ => error,
+    }
+}

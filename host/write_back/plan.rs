@@ -1,0 +1,99 @@
+//! `WritePlan`: the changes of one transaction. The path of a directory ends in `/`.
+
+use std::collections::{BTreeMap, HashMap};
+use std::io::{self, Read};
+
+use serde::{Deserialize, Serialize};
+
+use super::access::FileAccess;
+use crate::target::TargetDirectory;
+use compute_base::digest::Digest;
+use compute_base::private_file::open_regular;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct WritePlan {
+    pub changes: BTreeMap<String, PathChange>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct PathChange {
+    pub before: Option<Digest>,
+    pub after: Option<Digest>,
+    pub modified_unix_ms: Option<u64>,
+    pub former_access: Option<FileAccess>,
+    /// `None` leaves the mode to the umask.
+    pub access: Option<FileAccess>,
+    /// Permission bits that are cleared, because a possible source lacks them.
+    pub withheld: u32,
+    /// Whether the former content moves to another path, and whether the new one comes from one.
+    pub is_source: bool,
+    pub is_destination: bool,
+    pub staged: Option<StagedName>,
+}
+
+/// The place of a new content until its rename.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct StagedName {
+    pub directory: String,
+    pub id: u64,
+}
+
+/// The contents that are in memory. All others are among the copies of the target.
+#[derive(Default)]
+pub struct NewContents<'a>(HashMap<Digest, &'a [u8]>);
+
+impl WritePlan {
+    pub fn changed_files(&self) -> impl Iterator<Item = (&String, &PathChange)> {
+        self.changes.iter().filter(|(path, it)| !path.ends_with('/') && it.before != it.after)
+    }
+
+    pub fn removes(&self, path: &str) -> bool {
+        self.changes.get(path).is_some_and(|it| it.after.is_none())
+    }
+
+    pub fn creates(&self, path: &str) -> bool {
+        self.changes.get(path).is_some_and(|it| it.before.is_none())
+    }
+}
+
+impl<'a> FromIterator<&'a [u8]> for NewContents<'a> {
+    fn from_iter<T: IntoIterator<Item = &'a [u8]>>(contents: T) -> Self {
+        Self(contents.into_iter().map(|content| (Digest::of(content), content)).collect())
+    }
+}
+
+impl<'a> NewContents<'a> {
+    pub fn bytes(&self, digest: &Digest) -> usize {
+        self.0.get(digest).map_or(0, |content| content.len())
+    }
+
+    pub(crate) fn open(
+        &self,
+        digest: &Digest,
+        target: &TargetDirectory,
+    ) -> io::Result<Box<dyn Read + 'a>> {
+        Ok(match self.0.get(digest) {
+            Some(content) => Box::new(*content),
+            None if *digest == Digest::of(b"") => Box::new(io::empty()),
+            None => Box::new(open_regular(&target.copy_path(digest)?)?),
+        })
+    }
+}
+
+/// Returns the directories above a path, the nearest first, without the top one.
+pub fn parents(path: &str) -> impl Iterator<Item = &str> {
+    path.trim_end_matches('/').rmatch_indices('/').map(|(at, _)| &path[..=at])
+}
+
+pub(crate) fn parent_of(path: &str) -> &str {
+    parents(path).next().unwrap_or_default()
+}
+
+pub(crate) fn name_of(path: &str) -> &str {
+    &path[parent_of(path).len()..]
+}
+
+/// Returns the path of a directory in the place of a file, or the reverse.
+pub fn as_other_kind(path: &str) -> String {
+    path.strip_suffix('/').map_or_else(|| format!("{path}/"), str::to_owned)
+}

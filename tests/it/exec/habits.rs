@@ -1,0 +1,90 @@
+//! `run` for people who know other runtimes.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::tool;
+use crate::support::{Ran, Workplace, precompiled_node};
+
+/// Runs each command that an error proposes, and returns their outputs.
+fn follow_advice(here: &Workplace, line: &str) -> Vec<String> {
+    let failed = here.run(line);
+    assert_eq!(failed.code, 2, "{line}: {failed:?}");
+    let advised = failed.stderr.split(" use `node ").skip(1);
+    let run = |advice: &str| {
+        let mut shell = Command::new("sh");
+        let line = format!("\"$0\" {}", advice.split('`').next().unwrap());
+        shell.args(["-c", &line, precompiled_node()]).current_dir(here.path(""));
+        shell.env_remove("NODE_DATA_DIR").env("NODE_NO_EAGER_COMPILE", "1");
+        let ran = Ran::of(shell);
+        assert_eq!(ran.code, 0, "{line}: {ran:?}");
+        ran.stdout
+    };
+    advised.map(run).collect()
+}
+
+#[test]
+fn an_error_shows_the_commands_that_work() {
+    let here = Workplace::new();
+    here.file("tool.wat", tool("args; copy; cat src/a"));
+    here.file("src/a", "<a>");
+    here.file("input", "<input>");
+    assert_eq!(here.run("module upload tool.wat --name formatter").code, 0);
+    for (line, count, end) in [
+        ("run tool.wat --out - -l", 2, "\0-l\0"),
+        ("run tool.wat input -o - --arg x --list it's", 2, "\0x\0--list\0it's\0<input>"),
+        ("run tool.wat --out - -- north -s", 2, "\0north\0-s\0"),
+        ("run --dir . --out=- tool.wat -w src", 2, "\0-w\0src\0<a>"),
+        ("run --module formatter --out - -- -w src", 2, "\0-w\0src\0<a>"),
+        ("tool.wat -l src", 1, "\0-l\0src\0<a>"),
+        ("run --module formater input --out -", 1, "\0<input>"),
+        ("run fromatter input --out -", 1, "\0<input>"),
+    ] {
+        let outputs = follow_advice(&here, line);
+        assert!(
+            outputs.len() == count && outputs.iter().all(|it| it.ends_with(end)),
+            "{line}: {outputs:?}"
+        );
+    }
+}
+
+#[test]
+fn run_warns_when_it_replaces_the_result_of_another_path() {
+    let here = Workplace::new();
+    here.file("tool.wat", tool("copy"));
+    for (round, (path, warns)) in
+        [("jan/a", false), ("jan/a", false), ("./jan/a", false), ("feb/a", true), ("jan/a", true)]
+            .into_iter()
+            .enumerate()
+    {
+        here.file(path, round.to_string());
+        let ran = here.run(&format!("run tool.wat {path} -o saved -j 1 -e A=1"));
+        assert_eq!((ran.code, ran.stderr.contains("replaced")), (0, warns), "{path}: {ran:?}");
+    }
+}
+
+#[test]
+fn an_interrupted_run_prints_its_log_so_far() {
+    let here = Workplace::new();
+    here.file("tool.wat", tool("err begun; spin"));
+    // Nothing shows that the guest has begun, so an early signal is repeated later.
+    let has_log = (0..10).any(|doublings| {
+        let mut command = here.command("run tool.wat --gas 9e15 --timeout 1h".split(' '));
+        let child = command.stderr(Stdio::piped()).spawn().unwrap();
+        std::thread::sleep(Duration::from_millis(200 << doublings));
+        kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+        let log = child.wait_with_output().unwrap().stderr;
+        log.starts_with(b"log: `tool.wat`: begun\ninterrupted: ")
+    });
+    assert!(has_log);
+}
+
+#[test]
+fn the_short_help_has_the_usual_options() {
+    let here = Workplace::new();
+    let [short, long] = ["run -h", "run --help"].map(|line| here.run(line).output());
+    assert!(short.lines().count() <= 50 && short.contains("--arg"), "{short}");
+    assert!(!short.contains("--quorum") && long.contains("--quorum"));
+}

@@ -1,0 +1,116 @@
+//! Proofs of the output `changes`, and of runs whose results are inside their tree.
+
+use std::fs::{self, File};
+use std::os::unix::fs::PermissionsExt as _;
+
+use super::{exec, files_in, tool};
+use crate::support::{Ran, Workplace};
+
+const STEPS: &str = "out said; err noted; write a new; remove b; exit 3";
+
+fn project() -> Workplace {
+    let here = Workplace::new();
+    here.file("a", "old");
+    here.file("b", "gone");
+    here
+}
+
+#[track_caller]
+fn assert_agrees(here: &Workplace, line: &str) {
+    let ran = here.run(line);
+    assert!(ran.code == 0 && ran.stdout.contains("agree"), "{line}: {ran:?}");
+}
+
+#[test]
+fn a_saved_result_verifies_with_the_same_directories() {
+    let here = project();
+    here.file("junk/x", "1");
+    let dirs = "--dir . --exclude junk --exclude *.zip";
+    assert_eq!(exec(&here, &format!("{dirs} --out build/saved"), STEPS).code, 3);
+    let output = files_in(&here.path("build/saved/tool.wat.output"));
+    let texts =
+        Vec::from_iter(output.iter().filter_map(|(path, it)| path.to_str().zip(it.as_deref())));
+    let changes =
+        [("removed/b", ""), ("stderr", "noted"), ("stdout", "said"), ("written/a", "new")];
+    assert_eq!(texts[1..], changes);
+
+    here.file("junk/x", "2");
+    let proof = "build/saved/tool.wat.proof --module tool.wat";
+    assert_agrees(&here, &format!("verify {proof} {dirs} --engines all"));
+    assert!(here.run(&format!("verify {proof}")).stdout.contains("--dir"));
+    assert_eq!(here.run(&format!("proof pack {proof} {dirs} --out all.zip")).code, 0);
+    assert_agrees(&Workplace::new(), &format!("verify {}", here.path("all.zip").display()));
+
+    fs::remove_file(here.path("build/saved/tool.wat.output/removed/b")).unwrap();
+    assert_eq!(here.run(&format!("verify {proof} {dirs}")).code, 1);
+}
+
+#[test]
+fn the_pack_of_a_write_is_enough_and_as_private_as_the_project() {
+    for (mode, pack_mode) in [(0o644, 0o044), (0o600, 0)] {
+        let here = project();
+        fs::set_permissions(here.path("b"), fs::Permissions::from_mode(mode)).unwrap();
+        here.file("tool.wat", tool(&format!("copy; {STEPS}")));
+        let line = "exec --dir . --write --out saved tool.wat -w".split(' ');
+        let mut command = here.command_after("umask 022", line);
+        command.stdin(File::open(here.file(".input", "piped ")).unwrap());
+        let ran = Ran::of(command);
+        assert!(ran.code == 3 && ran.stdout == "piped said", "{ran:?}");
+        assert!(ran.stderr.contains("/.input, /a, /b"), "{ran:?}");
+        assert!(!here.path("b").exists());
+        let pack = here.path("saved/tool.wat.proof.zip");
+        assert_eq!(pack.metadata().unwrap().permissions().mode() & 0o044, pack_mode);
+        assert_agrees(&Workplace::new(), &format!("verify {}", pack.display()));
+    }
+}
+
+#[test]
+fn an_inherited_variable_enters_a_pack_only_by_choice() {
+    let here = project();
+    let ran = exec(&here, "--dir . --write --out saved --env PATH", STEPS);
+    assert!(ran.code == 125 && ran.stdout.is_empty() && ran.stderr.contains("--with-env"));
+    assert_eq!(exec(&here, "--dir . --write --out saved --env PATH --without-env", STEPS).code, 3);
+    assert_eq!(
+        Workplace::new().node(["verify".into(), here.path("saved/tool.wat.proof.zip")]).code,
+        2
+    );
+}
+
+#[test]
+fn run_returns_all_changes_too() {
+    let here = project();
+    here.file("tool.wat", tool("write a 1; write c 2; remove b"));
+    assert!(here.run("run tool.wat --root .").stderr.contains("--output-from changes"));
+    assert_eq!(here.run("run tool.wat --root . --output-from changes -o saved").code, 0);
+    assert_eq!(files_in(&here.path("saved/tool.wat.output")).values().flatten().count(), 3);
+    assert_agrees(&here, "verify tool.wat saved/tool.wat.proof --root .");
+}
+
+#[test]
+fn a_guest_can_write_to_the_directory_above_the_results() {
+    let here = Workplace::new();
+    let ran = exec(&here, "--dir . --out build/saved", "write build/a 1; cat build/a");
+    assert_eq!(ran.stdout, "1");
+    let ran = here.run("run tool.wat --root . --output-from file:/build/a --out build");
+    assert_eq!(ran.code, 0, "{ran:?}");
+}
+
+#[test]
+fn results_and_exclusions_do_not_change_a_root() {
+    for out in ["results", "build/results", "."] {
+        let here = project();
+        here.file("tool.wat", tool("copy; cat junk/x"));
+        here.file("junk/x", "junk");
+        here.file("d/a", "second");
+        let root = "--root . --exclude junk --exclude *.zip";
+        let run = || here.run(&format!("run tool.wat a d/a {root} --out {out} --json")).json();
+        assert_eq!((&run()[0]["source"], &run()[0]["source"]), (&"run".into(), &"store".into()));
+        assert_eq!(fs::read(here.path(format!("{out}/a.output"))).unwrap(), b"old");
+        here.file("junk/y", "more");
+        for input in ["a", "d/a"] {
+            let job = format!("{out}/{input}.proof {input} --module tool.wat {root}");
+            assert_agrees(&here, &format!("verify {job}"));
+            assert_eq!(here.run(&format!("proof pack {job} --out all.zip")).code, 0);
+        }
+    }
+}

@@ -1,0 +1,144 @@
+//! Arguments, streams and exit codes.
+
+use std::fs::File;
+use std::io::{Read as _, Seek as _, Write as _};
+use std::process::{Child, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{exec, tool};
+use crate::support::{Ran, TestNode, Workplace};
+
+fn start(here: &Workplace, options: &str, steps: &str) -> Child {
+    here.file("tool.wat", tool(steps));
+    let mut command = here.command(format!("exec {options} tool.wat").split_whitespace());
+    command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+fn expect_output(child: &mut Child, text: &str) {
+    let mut bytes = vec![0; text.len()];
+    child.stdout.as_mut().unwrap().read_exact(&mut bytes).unwrap();
+    assert_eq!(bytes, text.as_bytes());
+}
+
+#[test]
+fn each_word_after_the_program_is_its_argument() {
+    let here = Workplace::new();
+    here.file("bin/tool.wat", tool("args"));
+    for args in [&["--help", "--", "", "-o", "s3://b"][..], &["--", "--data-dir", "x"], &[""], &[]]
+    {
+        let expected: String =
+            ["tool.wat"].iter().chain(args).map(|it| format!("{it}\0")).collect();
+        here.node(["exec", "bin/tool.wat"].iter().chain(args)).is(0, &expected, "");
+    }
+}
+
+#[test]
+fn only_named_variables_are_inherited() {
+    let here = Workplace::new();
+    here.file("tool.wat", tool("env"));
+    let mut command = here.command("exec --env A -e UNSET -e C=3 tool.wat".split(' '));
+    command.env("A", "1").env("B", "2").env_remove("UNSET");
+    Ran::of(command).is(0, "A=1\0C=3\0", "");
+}
+
+#[test]
+fn the_exit_code_tells_the_guest_from_the_node() {
+    let here = Workplace::new();
+    exec(&here, "", "out a; err b; exit 3").is(3, "a", "b");
+    exec(&here, "", "exit 256").is(1, "", "");
+    for (options, steps, code, reason) in [
+        ("", "out a; trap", 134, "unreachable"),
+        ("--gas 1M", "out a; spin", 124, "--gas"),
+        ("--gas 9e15 --timeout 200ms", "out a; spin", 124, "time"),
+    ] {
+        let ran = exec(&here, options, steps);
+        assert!((ran.code, &*ran.stdout) == (code, "a") && ran.stderr.contains(reason), "{ran:?}");
+    }
+    for line in ["exec none.wasm", "exec --nonsense tool.wat", "--data-dir tool.wat exec tool.wat"]
+    {
+        assert_eq!(here.run(line).code, 125, "{line}");
+    }
+}
+
+#[test]
+fn a_guest_that_does_not_read_leaves_standard_input_alone() {
+    let here = Workplace::new();
+    let mut child = start(&here, "", "out done");
+    let _open = child.stdin.take();
+    Ran::from(child.wait_with_output().unwrap()).is(0, "done", "");
+
+    let mut input = File::open(here.file("input", "text")).unwrap();
+    for (steps, position) in [("out done", 0), ("size", 4)] {
+        here.file("tool.wat", tool(steps));
+        let mut command = here.command(["exec", "tool.wat"]);
+        command.stdin(input.try_clone().unwrap());
+        assert_eq!((Ran::of(command).code, input.stream_position().unwrap()), (0, position));
+    }
+}
+
+#[test]
+fn the_start_with_input_prints_nothing_twice() {
+    let here = Workplace::new();
+    let steps = "out name?; err note; random; clock; copy; err end";
+    here.file("tool.wat", tool(steps));
+    let prompt = here.command(["exec", "tool.wat"]).output().unwrap().stdout;
+    let mut node = None;
+    for (input, is_served) in [("one", false), ("two", false), ("one", false), ("six", true)] {
+        node = node.or_else(|| is_served.then(|| TestNode::start_in(&here)));
+        let mut child = start(&here, "", steps);
+        expect_output(&mut child, "name?");
+        child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
+        let ended = child.wait_with_output().unwrap();
+        assert_eq!(ended.stdout, [&prompt["name?".len()..], input.as_bytes()].concat());
+        assert_eq!((ended.status.code(), &ended.stderr[..]), (Some(0), &b"noteend"[..]));
+    }
+}
+
+#[test]
+fn a_repeat_is_replayed_with_both_streams_in_their_order() {
+    let here = Workplace::new();
+    here.file("project/a", "1");
+    here.file("tool.wat", tool("out 1; err 2; out 3; write a 4; err 5\n; exit 7"));
+    let line = "exec --dir project::. tool.wat".split(' ');
+    let first = Ran::of(here.command_after("exec 2>&1", line));
+    assert!(first.code == 7 && first.stdout.starts_with("1235\nchanged: project/a\n"), "{first:?}");
+    // No worker starts within this time.
+    let line = "exec --timeout 1ms --dir project::. tool.wat".split(' ');
+    assert_eq!(Ran::of(here.command_after("exec 2>&1", line)), first);
+    assert_eq!(here.run("list --json").json().len(), 1);
+}
+
+#[test]
+fn seed_and_time_are_fixed_unless_chosen() {
+    let here = Workplace::new();
+    here.file("tool.wat", tool("random; clock"));
+    let output = |options: &str| {
+        let line = format!("exec --no-cache {options} tool.wat");
+        here.command(line.split_whitespace()).output().unwrap().stdout
+    };
+    let fixed = output("");
+    assert_eq!(fixed, output("--seed 0 --time 2000-01-01T00:00:00Z"));
+    let chosen = output("--seed random --time now --out saved");
+    assert!(chosen[..8] != fixed[..8] && chosen[8..] != fixed[8..]);
+    assert_eq!(here.run("--data-dir other verify tool.wat saved/tool.wat.proof").stdout, "agree\n");
+    assert_eq!(output("--out saved"), fixed);
+    assert_eq!(std::fs::read(here.path("saved/tool.wat.output/stdout")).unwrap(), fixed);
+}
+
+#[test]
+fn a_closed_pipe_and_a_signal_end_a_guest_that_runs() {
+    let here = Workplace::new();
+    let mut child = start(&here, "--gas 9e15", "yes y");
+    expect_output(&mut child, "yyy");
+    drop(child.stdout.take());
+    Ran::from(child.wait_with_output().unwrap()).is(141, "", "");
+
+    for steps in ["out begun; spin", "out begun; copy"] {
+        let mut child = start(&here, "--gas 9e15", steps);
+        let _open = child.stdin.take();
+        expect_output(&mut child, "begun");
+        kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+        Ran::from(child.wait_with_output().unwrap()).is(130, "", "");
+    }
+}
