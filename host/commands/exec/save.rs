@@ -32,16 +32,19 @@ pub struct SavedResult<'a> {
 }
 
 impl SavedResult<'_> {
-    /// A pack replaces the files of an earlier result, which could no longer be verified.
     pub fn write(&self, out: &Path) -> anyhow::Result<()> {
-        let layout = ResultLayout::of_input(out, self.args.program());
-        let pack = layout.proof().with_added_extension("zip");
         if !self.args.write {
             return self.write_files(out);
         }
+        let proof = ResultLayout::of_input(out, self.args.program()).proof();
+        let pack = proof.with_added_extension("zip");
+        let earlier = self.new_files().digest_of_earlier(&pack);
         self.write_pack(&pack).with_context(|| format!("cannot save `{}`", pack.display()))?;
-        let new_files = self.new_files();
-        [layout.proof(), layout.output()].iter().try_for_each(|path| new_files.remove(path))
+        if earlier.is_some() && earlier != self.new_files().digest_of_earlier(&pack) {
+            let replaced = format!("replaced the earlier pack `{}`", pack.display());
+            print_error("warning", &format_args!("{replaced}; to keep both, choose another --out"));
+        }
+        Ok(())
     }
 
     fn new_files(&self) -> NewFiles {

@@ -65,6 +65,20 @@ fn the_pack_of_a_write_is_enough_and_as_private_as_the_project() {
 }
 
 #[test]
+fn a_pack_spares_an_earlier_result_and_warns_of_an_earlier_pack() {
+    let here = project();
+    exec(&here, "--dir . --out saved", STEPS);
+    let earlier = files_in(&here.path("saved"));
+    for warns in [false, true] {
+        let ran = exec(&here, "--dir . --write --out saved", STEPS);
+        assert_eq!((ran.code, ran.stderr.contains("replaced")), (3, warns), "{ran:?}");
+    }
+    let mut files = files_in(&here.path("saved"));
+    files.retain(|path, _| !path.ends_with("tool.wat.proof.zip"));
+    assert_eq!(files, earlier);
+}
+
+#[test]
 fn an_inherited_variable_enters_a_pack_only_by_choice() {
     let here = project();
     let ran = exec(&here, "--dir . --write --out saved --env PATH", STEPS);
