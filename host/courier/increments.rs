@@ -149,7 +149,7 @@ impl HeldFolder<'_> {
             records.report.add_removed(span);
         }
         records.history.add(id, self.courier.store.path_of(&increment), content);
-        records.history.set_state(id, increment.state);
+        records.history.set_state(id, increment.state, &increment.merged);
         if let Some(arrived) = &mut records.arrived {
             arrived.insert(id);
         }
@@ -184,7 +184,7 @@ impl HeldFolder<'_> {
         let Some(increment) = self.records.increments.get_mut(&id) else { return Ok(()) };
         self.courier.store.update_increment(&self.folder, increment.span, &update)?;
         update(increment);
-        self.records.history.set_state(id, increment.state);
+        self.records.history.set_state(id, increment.state, &increment.merged);
         if increment.state == IncrementState::Complete {
             self.records.incomplete.remove(&id);
         }

@@ -73,12 +73,8 @@ impl InboxCopies {
         self.digest_at(self.place_of(file)) == Some(file.digest)
     }
 
-    /// Looks for a file among all of its length, and first among those of its name. A guess
-    /// is not sought, because the result would tell the peer about the receiver's own files.
+    /// Looks for a file among all of its length, and first among those of its name.
     pub(crate) fn search(&mut self, file: &CopiedFile) -> bool {
-        if !file.is_verified {
-            return false;
-        }
         let mut unhashed = self.found.unhashed.take().unwrap_or_else(|| self.files_of_peer());
         let name = file.path.file_name().unwrap_or_default();
         while !self.found.by_digest.contains_key(&file.digest) {
@@ -165,14 +161,7 @@ impl InboxCopies {
             {
                 let extents = vec![(ContentExtent { increment, offset, bytes: length }, 0)];
                 let version = version_id(&path, digest);
-                let part = CopiedFile {
-                    path,
-                    digest,
-                    bytes,
-                    modified_ns: None,
-                    is_verified: true,
-                    extents,
-                };
+                let part = CopiedFile { path, digest, bytes, modified_ns: None, extents };
                 parts.insert(version, &Arc::new(part));
             }
         }

@@ -24,8 +24,8 @@ pub struct FolderHistory {
     pruned: BTreeMap<u64, IncrementContent>,
     /// The increments that are not wholly in the inbox.
     unmerged: BTreeMap<u64, MergedEntries>,
-    /// The increments whose files were not all read.
-    unverified: BTreeSet<u64>,
+    /// The increments that are not complete, with the entries that a merge has read.
+    incomplete: BTreeMap<u64, MergedEntries>,
     /// Built when it is first needed.
     index: Option<MergedFiles>,
     pub(crate) inbox: Option<InboxCopies>,
@@ -88,10 +88,10 @@ impl FolderHistory {
     }
 
     /// Records the state of an increment, which otherwise counts as complete.
-    pub fn set_state(&mut self, id: u64, state: IncrementState) {
+    pub fn set_state(&mut self, id: u64, state: IncrementState, merged: &MergedEntries) {
         match state {
-            IncrementState::Complete => self.unverified.remove(&id),
-            _ => self.unverified.insert(id),
+            IncrementState::Complete => self.incomplete.remove(&id),
+            _ => self.incomplete.insert(id, merged.clone()),
         };
     }
 
@@ -304,11 +304,10 @@ impl FolderHistory {
         for manifest in self.files.keys().filter_map(|id| self.manifest(*id).ok()) {
             index.add_manifest(&manifest);
             let merged = self.merged(manifest.head.span.last);
-            // An entry that a later one has ended counts as merged without being read.
-            let is_verified = !self.unverified.contains(&manifest.head.span.last);
+            let read = self.incomplete.get(&manifest.head.span.last);
             for (at, entry) in manifest.entries.iter().enumerate() {
                 if merged.is_none_or(|merged| merged.has(at)) {
-                    index.add(entry, is_verified, |id| self.is_pruned(id));
+                    index.add(entry, read.is_none_or(|it| it.has(at)), |id| self.is_pruned(id));
                 }
             }
         }

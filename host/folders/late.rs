@@ -110,9 +110,10 @@ impl<'a> WaitingEntries<'a> {
         for ((index, place), result) in self.places.into_iter().zip(results) {
             let entry = &self.entries[index];
             match result {
+                Ok(()) if place == EntryPlace::Nowhere => {}
                 Ok(()) => {
                     self.merged.add(index);
-                    written.extend((place != EntryPlace::Nowhere).then_some(entry));
+                    written.push(entry);
                 }
                 Err(error) => failures.push((entry.path(), error)),
             }

@@ -21,7 +21,7 @@ const RECORD_BYTES: usize = 160;
 /// Extents that are examined for one read. Those of similar files overlap.
 const CANDIDATES_MAX: usize = 4 << 10;
 
-/// One bit for each entry of an increment, which is set when it is merged.
+/// One bit for each entry of an increment, which is set when a merge has applied it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MergedEntries(Vec<u8>);
 
@@ -61,8 +61,6 @@ pub struct CopiedFile {
     pub digest: Digest,
     pub bytes: u64,
     pub modified_ns: Option<i64>,
-    /// False if the digest may be a peer's guess of a file that it does not have.
-    pub is_verified: bool,
     /// Each pruned extent, with its position in the file.
     pub extents: Vec<(ContentExtent, u64)>,
 }
@@ -80,14 +78,16 @@ impl MergedFiles {
         }
     }
 
-    pub fn add(&mut self, entry: &FolderEntry, is_verified: bool, is_pruned: impl Fn(u64) -> bool) {
+    /// An entry is no copy unless its content was read. Its digest could be a guess, with which the
+    /// peer would test the receiver's own files.
+    pub fn add(&mut self, entry: &FolderEntry, is_read: bool, is_pruned: impl Fn(u64) -> bool) {
         let Some(digest) = entry.item().and_then(FolderItem::digest) else { return };
         let version = version_id(entry.path(), digest);
         self.remove(&version);
         if let Some(former) = &entry.former {
             self.remove(&version_id(entry.path(), former.digest));
         }
-        if !self.add_version(version) {
+        if !self.add_version(version) || !is_read {
             return;
         }
         let Some(FolderItem::File { attributes, .. }) = entry.item() else { return };
@@ -96,7 +96,6 @@ impl MergedFiles {
             digest,
             bytes: 0,
             modified_ns: attributes.modified_ns,
-            is_verified,
             extents: Vec::new(),
         };
         for extent in &entry.extents {

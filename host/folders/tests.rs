@@ -59,13 +59,25 @@ impl MergeSite for PathBuf {
 
 /// Merges the increment into `peer/field`, and returns whether a file was kept.
 fn merge_into(root: &Path, history: &mut FolderHistory) -> bool {
+    merge_before(root, history, None);
+    root.join("kept").read_dir().unwrap().next().is_some()
+}
+
+/// Merges an increment that a `later` one may have overtaken.
+fn merge_before(
+    root: &Path,
+    history: &mut FolderHistory,
+    later: Option<&IncrementManifest>,
+) -> MergedEntries {
     let create = |name| PinnedDirectory::create_all(&root.join(name)).unwrap();
     let [above, staging, _] = ["peer", "staging", "kept"].map(create);
     let (manifest, mut site) = (history.manifest(ID).unwrap(), root.join("kept"));
     let mut merge = FolderMerge::new(history, &above, "field", &staging, &mut site);
-    let merged = &mut MergedEntries::default();
-    assert!(WaitingEntries::new(&manifest, merged).merge(&mut merge).unwrap().is_empty());
-    root.join("kept").read_dir().unwrap().next().is_some()
+    let mut merged = MergedEntries::default();
+    let mut waiting = WaitingEntries::new(&manifest, &mut merged);
+    later.inspect(|later| waiting.yield_to(later, None));
+    assert!(waiting.merge(&mut merge).unwrap().is_empty());
+    merged
 }
 
 #[test]
@@ -178,19 +190,28 @@ fn a_part_of_the_content_is_needed_until_it_has_a_copy() {
     assert_eq!(history.retention(&[digest].into(), false).unwrap().needed, [].into());
 }
 
-/// Otherwise a peer could ask for any file of the inbox by its digest.
+/// Otherwise a peer could test guesses of the receiver's own files.
 #[test]
-fn a_moved_file_is_sought_only_if_its_increment_is_complete() {
-    for (state, missing) in [(IncrementState::Complete, 0), (IncrementState::Lacks(1), 1)] {
+fn a_file_of_the_inbox_is_a_copy_only_if_a_merge_has_read_its_entry() {
+    let former = Some(FormerVersion { digest: Digest::of(b"hello"), increment: ID });
+    let deletion = FolderEntry { change: EntryChange::Delete, former, ..file("a", &[]) };
+    let later = increment(&[deletion]).1.manifest(ID).unwrap();
+    for (place, is_guess) in ["field/a", "moved"].map(|it| [(it, false), (it, true)]).concat() {
         let (root, mut history) = increment(&[file("a", &[HELLO])]);
-        fs::create_dir_all(root.path().join("peer/field")).unwrap();
-        fs::write(root.path().join("peer/moved"), "hello").unwrap();
-        history.add(ID, root.path().join("increment"), IncrementContent::InInbox);
-        history.set_state(ID, state);
+        let merged = merge_before(root.path(), &mut history, is_guess.then_some(&later));
+        let peer = root.path().join("peer");
+        fs::remove_dir_all(&peer).unwrap();
+        fs::create_dir_all(peer.join("field")).unwrap();
+        fs::write(peer.join(place), "hello").unwrap();
+
+        let mut pruned = FolderHistory::default();
+        pruned.add(ID, root.path().join("increment"), IncrementContent::InInbox);
+        pruned.set_state(ID, IncrementState::Unchecked, &merged);
         let inbox = PinnedDirectory::create_all(root.path()).unwrap();
-        history.use_inbox(Some(InboxCopies::new(inbox, "peer", "field")));
-        assert_eq!(history.missing_files().paths.len(), missing);
-        assert_eq!(history.check(ID).unwrap() == IncrementState::Complete, missing == 0);
+        pruned.use_inbox(Some(InboxCopies::new(inbox, "peer", "field")));
+        let expected = if is_guess { IncrementState::Lacks(ID) } else { IncrementState::Complete };
+        assert_eq!(pruned.check(ID).unwrap(), expected, "{place}");
+        assert!(pruned.missing_files().paths.is_empty(), "{place}");
     }
 }
 

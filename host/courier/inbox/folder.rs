@@ -139,16 +139,13 @@ impl FolderPublisher<'_> {
             marked
                 .advance(Some((held.folder, InboxFolder::new(self.peer.clone(), name.clone()))))?;
         }
-        let Some(error) = error? else {
-            if reads_all {
-                held.update_increment(id, |it| it.state = IncrementState::Complete)?;
-            }
-            return Ok(());
-        };
-        if merged != before {
+        let error = error?;
+        if reads_all && error.is_none() {
+            held.update_increment(id, |it| it.state = IncrementState::Complete)?;
+        } else if merged != before {
             held.update_increment(id, |it| it.merged = merged.clone())?;
         }
-        Err(error)
+        error.map_or(Ok(()), Err)
     }
 }
 

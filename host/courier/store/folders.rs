@@ -50,7 +50,7 @@ pub struct StoredIncrement {
     pub is_pruned: bool,
     /// True if it has arrived without an inbox. It then goes there with the folder's next one.
     pub lacks_inbox: bool,
-    /// Counts only while the bundle is unpublished.
+    /// Counts only while the bundle is unpublished, or the increment is not complete.
     pub merged: MergedEntries,
 }
 
