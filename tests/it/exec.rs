@@ -70,6 +70,10 @@ fn tool(steps: &str) -> String {
                 text(path),
                 text(content)
             ),
+            ["touch", path] => on_path(
+                "path_filestat_set_times",
+                format!("(i32.const 1) {} (i64.const 0) (i64.const 0) (i32.const 8)", text(path)),
+            ),
             ["remove", path] => on_path("path_unlink_file", text(path)),
             ["mkdir", path] => on_path("path_create_directory", text(path)),
             ["rmdir", path] => on_path("path_remove_directory", text(path)),

@@ -245,10 +245,18 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             return Err(Errno::Invalid.into());
         }
         let (accessed, modified) = (chosen(1, 2, accessed)?, chosen(4, 8, modified)?);
-        let node = self.run.world().files.node_mut(inode);
-        if node.is_read_only() {
+        if self.run.world().files.node(inode).is_read_only() {
             return Err(Errno::ReadOnly.into());
         }
+        // The output `changes` has no times, so a file with a new one counts as written.
+        if modified.is_some()
+            && self.run.world_start.settings.output.is_changes()
+            && self.run.kind(inode) == ContentKind::File
+        {
+            self.charge_copy(inode)?;
+            self.run.world().files.own_bytes(inode)?;
+        }
+        let node = self.run.world().files.node_mut(inode);
         node.accessed = accessed.unwrap_or(node.accessed);
         node.modified = modified.unwrap_or(node.modified);
         node.changed = now;
