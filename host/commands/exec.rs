@@ -53,7 +53,7 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     records.recover()?;
     args.out.as_deref().map(make_output_directory).transpose()?;
     let mut job = ProcessJob::new(args, session)?;
-    let run_guest = async |client| run_guest(&mut job, &client, session).await;
+    let run_guest = async |client| run_guest(&mut job, args, &client, session).await;
     let Some(answer) = with_silent_client(session, run_guest)? else {
         return Ok(ExitStatus::Interrupted as u8);
     };
@@ -84,10 +84,11 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
 /// Runs the guest without standard input. Only if it asks for that, reads it and starts again.
 async fn run_guest(
     job: &mut ProcessJob,
+    args: &ExecArgs,
     client: &BatchClient,
     session: &Session,
 ) -> anyhow::Result<RunAnswer> {
-    let mut printer = StreamPrinter::default();
+    let mut printer = StreamPrinter::new(args.diff);
     let answer = printer.follow(client, job.request.clone()).await?;
     if answer.result.outcome != Outcome::InputRange {
         return Ok(answer);

@@ -108,6 +108,16 @@ impl Workplace {
         self.prepared(shell, arguments)
     }
 
+    /// Runs a command on a terminal of `script`. A dumb one gets no progress bar.
+    pub fn on_terminal(&self, line: &str) -> Ran {
+        let command = format!("{} --data-dir node-data {line}", plain_node());
+        let mut script = Command::new("script");
+        script.args(["--quiet", "--return", "--command", &command, "/dev/null"]);
+        script.current_dir(self.path("")).env("TERM", "dumb").stdin(Stdio::null());
+        let ran = Ran::of(script);
+        Ran { stdout: ran.stdout.replace("\r\n", "\n"), ..ran }
+    }
+
     fn prepared(
         &self,
         mut command: Command,

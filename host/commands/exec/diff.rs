@@ -44,15 +44,19 @@ fn diff_of(change: &GuestChange<'_>) -> anyhow::Result<String> {
                 ChangeTag::Delete => '-',
                 ChangeTag::Insert => '+',
             };
-            let (content, end) = match line.value().strip_suffix('\n') {
-                Some(content) => (content, ""),
-                None => (line.value(), "\\ No newline at end of file\n"),
-            };
-            let content = Vec::from_iter(content.split('\t').map(printable)).join("\t");
-            write!(text, "{sign}{content}\n{end}")?;
+            write!(text, "{sign}{}", escaped(line.value()))?;
+            if !line.value().ends_with('\n') {
+                text.push_str("\n\\ No newline at end of file\n");
+            }
         }
     }
     Ok(text)
+}
+
+/// Escapes each control character but tabs and line feeds.
+pub fn escaped(text: &str) -> String {
+    let line = |line: &str| Vec::from_iter(line.split('\t').map(printable)).join("\t");
+    Vec::from_iter(text.split('\n').map(line)).join("\n")
 }
 
 /// Returns the text of a file, which is empty if there is none; `None` for all else.

@@ -36,6 +36,16 @@ fn changes_are_listed_and_shown_but_not_made() {
 }
 
 #[test]
+fn a_guest_cannot_hide_its_diff_on_a_terminal() {
+    let here = project();
+    let steps = "out \x1b[8m; err \x1b[30m\n; write a new";
+    assert!(exec(&here, "--dir p::. --diff", steps).stdout.starts_with("\x1b[8m\n--- a/p/a"));
+    assert!(here.on_terminal("exec --dir p::. tool.wat").stdout.starts_with("\x1b[8m\x1b[30m"));
+    let shown = here.on_terminal("exec --dir p::. --diff tool.wat").stdout;
+    assert!(shown.starts_with("\\u{1b}[8m\\u{1b}[30m\n") && shown.contains("+new"), "{shown:?}");
+}
+
+#[test]
 fn the_guest_has_only_its_directories_and_a_scratch_one() {
     let here = Workplace::new();
     for name in ["in/slice", "assets/x", "out/x", "d/.git/x", "target/x", "saved/x", ".hidden"] {
@@ -185,16 +195,12 @@ fn a_written_file_keeps_its_mode_and_gets_a_new_time() {
     for (name, mode) in [("p/a", 0o755), ("p/d/b", 0o600)] {
         fs::set_permissions(here.path(name), fs::Permissions::from_mode(mode)).unwrap();
     }
-    for text in ["new", "new"] {
+    for steps in ["write a new; rename d/b c", "write a new", "touch a"] {
         File::open(here.path("p/a")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
-        assert_eq!(
-            exec(&here, "--dir p::. --write", &format!("write a {text}; rename d/b c")).code,
-            0
-        );
-        assert_ne!(
-            here.path("p/a").metadata().unwrap().modified().unwrap(),
-            SystemTime::UNIX_EPOCH
-        );
+        assert_eq!(exec(&here, "--dir p::. --write", steps).code, 0);
+        let modified = here.path("p/a").metadata().unwrap().modified().unwrap();
+        assert_ne!(modified, SystemTime::UNIX_EPOCH, "{steps}");
+        assert_eq!(fs::read(here.path("p/a")).unwrap(), b"new");
     }
     let mode = |name| here.path(name).metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!([mode("p/a"), mode("p/c")], [0o755, 0o600]);

@@ -1,20 +1,10 @@
 //! Outputs of `run` in a pipe and on a terminal.
 
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use super::{TEXT, workplace};
 use crate::support::fixtures::FAILING;
-use crate::support::{Ran, TestNode, Workplace, blake3, noise, plain_node, wasi};
-
-/// `script` gives the node a terminal. A dumb one gets no progress bar.
-pub fn on_terminal(here: &Workplace, line: &str) -> Ran {
-    let command = format!("{} --data-dir node-data run {line}", plain_node());
-    let mut script = Command::new("script");
-    script.args(["--quiet", "--return", "--command", &command, "/dev/null"]);
-    script.current_dir(here.path("")).env("TERM", "dumb").stdin(Stdio::null());
-    let ran = Ran::of(script);
-    Ran { stdout: ran.stdout.replace("\r\n", "\n"), ..ran }
-}
+use crate::support::{Ran, TestNode, blake3, noise, wasi};
 
 /// Returns a program that writes a line to standard output and to two files, as a runtime does.
 pub fn writing_files() -> String {
@@ -135,8 +125,8 @@ fn a_terminal_shows_a_short_text_or_how_to_get_it() {
     here.file("long", TEXT.repeat(41));
     here.file("binary", b"geese\0");
     let shown = format!("{}  data.txt\n{TEXT}", blake3(TEXT));
-    on_terminal(&here, "copy.wat data.txt").is(0, &shown, "");
-    on_terminal(&here, "copy.wat data.txt --out out").is(0, &shown, "");
+    here.on_terminal("run copy.wat data.txt").is(0, &shown, "");
+    here.on_terminal("run copy.wat data.txt --out out").is(0, &shown, "");
     for (line, code, said) in [
         ("long", 0, "`--out -` prints it"),
         ("binary", 0, "`--out DIR` saves it"),
@@ -145,7 +135,7 @@ fn a_terminal_shows_a_short_text_or_how_to_get_it() {
         ("data.txt long --no-cache", 0, "  long\n"),
         ("data.txt --json --no-cache", 0, "}\n"),
     ] {
-        let ran = on_terminal(&here, &format!("copy.wat {line}"));
+        let ran = here.on_terminal(&format!("run copy.wat {line}"));
         assert!(ran.code == code && ran.stdout.contains(said), "{ran:?}");
         assert!(!ran.stdout.contains("geese"), "{ran:?}");
     }
@@ -156,7 +146,7 @@ fn a_guest_cannot_control_the_terminal() {
     let here = workplace();
     here.file("text", "é\tb\r\n\x1b[2J\u{9b}\r\u{202e}c");
     for options in ["", "--out -", "--out out", "--split 99 --out -"] {
-        let ran = on_terminal(&here, &format!("copy.wat text {options}"));
+        let ran = here.on_terminal(&format!("run copy.wat text {options}"));
         assert!(ran.stdout.ends_with("é\tb\n\\u{1b}[2J\\u{9b}\\r\\u{202e}c\n"), "{ran:?}");
     }
 }

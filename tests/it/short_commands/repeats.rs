@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
-use super::outputs::{on_terminal, writing_files};
+use super::outputs::writing_files;
 use super::{TEXT, workplace};
 use crate::support::fixtures::COPY;
 use crate::support::seller::new_bearer;
@@ -98,7 +98,7 @@ fn a_terminal_shows_a_known_output_too() {
     let here = workplace();
     for config in ["#", "#", "store.outputs_bytes_max = 0"] {
         here.config(config);
-        assert!(on_terminal(&here, "copy.wat data.txt").stdout.ends_with(TEXT));
+        assert!(here.on_terminal("run copy.wat data.txt").stdout.ends_with(TEXT));
     }
 }
 
