@@ -48,7 +48,7 @@ use crate::limits::Limits;
 use crate::modules::Modules;
 use crate::proof::{Blob, SliceProof, profile};
 use crate::runner::StoredResults;
-use crate::sandbox::WorldSettings;
+use crate::sandbox::{ABI_REVISION, WorldSettings};
 
 /// Longest wait until a member accepts a batch.
 const ACCEPT_WAIT: Duration = Duration::from_secs(5);
@@ -277,8 +277,12 @@ impl Coordinator {
                 }
                 let mut fleet = self.fleet.lock();
                 let refusal = fleet.refusal(&owner, price);
+                let is_old = heartbeat.abi_revision < ABI_REVISION;
                 let is_new =
                     fleet.note_heartbeat(member.clone(), heartbeat, &self.id, Instant::now());
+                if is_new && is_old {
+                    tracing::warn!(%member, "a member is too old for `exec` and other new jobs; upgrade it");
+                }
                 (owner, is_new.then_some(price), refusal)
             }
             _ => {

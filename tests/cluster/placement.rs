@@ -6,7 +6,7 @@ use crate::fake::FakeMember;
 use crate::server::{Member, NatsServer, cluster, status, wait_for_members};
 use crate::signatures::machine_of;
 use crate::support::fixtures::{COPY, ENDLESS};
-use crate::support::{TestNode, blake3, noise, wait_until};
+use crate::support::{Ran, TestNode, blake3, noise, wait_until};
 
 const ONE_JOB: &str =
     "[compute]\njobs = 1\n[cluster]\naudit_one_in = 0\n[limits]\ngas = 1000000000000000\n";
@@ -19,6 +19,27 @@ fn start(node: &TestNode, line: &str) -> Child {
 
 fn wait_for(node: &TestNode, metric: &str, value: u64) {
     wait_until(&format!("{metric} {value}"), || node.metric(metric) as u64 == value);
+}
+
+/// The fake member has the first revision of the ABI, and never answers.
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_recent_member_gets_a_job_with_changes() {
+    let Some(server) = NatsServer::start() else { return };
+    let (node, [recent]) = tokio::task::block_in_place(|| cluster(&server, ""));
+    assert!(!node.has_logged("too old"));
+    FakeMember::join(&server, "mallory").await.beat().await;
+    tokio::task::block_in_place(|| {
+        wait_until("the warning", || node.has_logged("a member is too old"));
+        node.add_module("copy", COPY);
+        let answer = node.post("/v1/slices?module=copy&output=changes", b"text").json();
+        assert_eq!(machine_of(&node, &answer), recent.public_key());
+        let refused = node.post("/v1/slices?module=copy&output=changes&quorum=2", b"more").json();
+        assert!(refused["detail"].as_str().unwrap().contains("too old"), "{refused}");
+        node.here.file("a", "piped");
+        let mut command = node.here.command(["exec", "copy"]);
+        command.stdin(std::fs::File::open(node.here.path("a")).unwrap());
+        Ran::of(command).is(0, "piped", "");
+    });
 }
 
 #[test]

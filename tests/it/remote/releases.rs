@@ -112,3 +112,21 @@ fn a_seller_without_the_alias_is_named_and_gets_file_names() {
     assert_eq!((ran.code, &*ran.stdout), (0, "jan/a.csv\nfeb/a.csv\n"), "{ran:?}");
     assert_eq!(ran.stderr.matches("`studio` is older than 0.6.0").count(), 1, "{ran:?}");
 }
+
+#[test]
+fn a_seller_returns_the_changes_or_is_named_as_too_old() {
+    let trade = Trade::new("");
+    trade.buyer.file("own.wat", cat("in/slice"));
+    trade.buyer.file("data", "text");
+    let line = "run own.wat data --output-from changes --out out --on studio --audit 1";
+    let ran = trade.buyer.run(line);
+    assert!(ran.code == 0 && trade.read("out/data.output/stdout") == b"text", "{ran:?}");
+
+    trade.buyer.file("data", "other");
+    let _relay = trade.relay(|request, answer| match request.contains("output=changes") {
+        true => refusal("malformed", "output: `stdout`, `tree` or `file:NAME` is expected; NAME"),
+        false => answer,
+    });
+    let ran = trade.buyer.run(line);
+    assert!(ran.code == 2 && ran.stderr.contains("`studio` is too old"), "{ran:?}");
+}
