@@ -11,13 +11,13 @@ use parking_lot::Mutex;
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
 use crate::files::has_extension;
 use crate::report::fault;
+use crate::root_tree::GivenRoot;
 use compute_agents::known::KnownProgram;
 use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
 use compute_files::assets::{open_asset, read_asset};
 use compute_files::job_inputs::JobInputArgs;
-use compute_files::project::{GuestDirectory, Project};
-use compute_files::{PackedDirectory, tree};
+use compute_files::project::GuestDirectory;
 use compute_jobs::job::{
     Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, limits_of,
 };
@@ -66,8 +66,7 @@ pub struct JobParts {
     runtimes: Vec<(String, StoredRuntime)>,
     /// Each file is read once, for any number of jobs.
     opened: Mutex<HashMap<PathBuf, Asset>>,
-    /// The user's root tree, and the files that it has.
-    root: Mutex<Option<(Asset, Vec<PathBuf>)>>,
+    root: GivenRoot,
     guests: Mutex<HashMap<Digest, NamedGuest>>,
 }
 
@@ -89,7 +88,7 @@ impl JobParts {
             runtimes: known.chain(stored).collect(),
             trees,
             opened: Mutex::default(),
-            root: Mutex::default(),
+            root: GivenRoot::default(),
         })
     }
 
@@ -256,39 +255,13 @@ impl JobParts {
         let model = self.given.model.as_ref().map(|model| self.model_assets(model, job));
         let mut assets = model.transpose()?.unwrap_or_default();
         let options = self.options(job);
-        let mut root = None;
-        for (name, path) in options.assets() {
-            if name == ROOT_TREE {
-                root = Some(path);
-            } else {
-                assets
-                    .push((name.to_owned(), self.open(path, || open_asset(name, path))?.digest()));
-            }
+        for (name, path) in options.assets().filter(|(name, _)| *name != ROOT_TREE) {
+            let asset = self.open(path, || open_asset(name, path))?;
+            assets.push((name.to_owned(), asset.digest()));
         }
-        let root = self.open_root(root, &evidence.files.proof, job)?;
+        let root = self.root.open(&options, &self.given.directories, &evidence.files.proof, job)?;
         assets.extend(root.map(|digest| (ROOT_TREE.to_owned(), digest)));
         Ok(assets)
-    }
-
-    /// Reads the user's root tree once, as the run of the first proof has read it.
-    fn open_root(
-        &self,
-        root: Option<&Path>,
-        proof: &Path,
-        job: &Job,
-    ) -> anyhow::Result<Option<Digest>> {
-        let mut opened = self.root.lock();
-        if opened.is_none() {
-            let named = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, it)| it);
-            let filter = self.given.inputs.tree_filter.clone().unwrap_or_default();
-            let PackedDirectory { archive, sources } = match (root, &self.given.directories[..]) {
-                (Some(root), _) => tree::read_for_proof(root, &filter, proof, named)?,
-                (None, []) => return Ok(None),
-                (None, directories) => Project::read_for_proof(directories, &filter, proof, named)?,
-            };
-            *opened = Some((Asset::new(archive), sources));
-        }
-        Ok(opened.as_ref().map(|(tree, _)| tree.digest()))
     }
 
     /// Opens the files of a model. Earlier releases passed fewer files, so a proof with an
@@ -336,9 +309,7 @@ impl JobParts {
         empty
             .or_else(|| evidence.texts.get(digest).cloned())
             .or_else(|| self.opened.lock().values().find(|it| it.digest() == *digest).cloned())
-            .or_else(|| {
-                Some(self.root.lock().as_ref()?.0.clone()).filter(|it| it.digest() == *digest)
-            })
+            .or_else(|| self.root.asset_of(digest))
             .or_else(|| self.packed.get(digest).and_then(packed))
             .or_else(|| self.trees.asset_of(digest))
             .or_else(|| self.models.asset_of(digest))
@@ -347,9 +318,8 @@ impl JobParts {
 
     /// Returns the user's files that have the part with this digest. A tree has all its entries.
     pub(crate) fn sources_of(&self, digest: &Digest) -> Vec<PathBuf> {
-        if let Some((_, sources)) = self.root.lock().as_ref().filter(|it| it.0.digest() == *digest)
-        {
-            return sources.clone();
+        if let Some(sources) = self.root.sources_of(digest) {
+            return sources;
         }
         let GivenParts { modules, module_names, .. } = &self.given;
         let opened = self.opened.lock();

@@ -9,6 +9,7 @@ mod files;
 mod any_proof;
 mod signers;
 mod evidence;
+mod root_tree;
 mod job_parts;
 mod outputs;
 mod output_check;
