@@ -16,6 +16,7 @@ import decoder_arithmetic
 
 QUANTUM, STACK_BYTES = 262_144, 67_108_864
 HELD_BYTES, GROUP_BYTES = 1_048_576, 262_144
+STANDARD_INPUT, WITHHELD_INPUT = "/dev/stdin", "/dev/stdin/withheld"
 
 
 class Ended(Exception):
@@ -35,6 +36,12 @@ class Job(NamedTuple):
     output_max: int
     output_from: str
     gas_claimed: int
+    input_name: str
+    time_s: int
+
+    @property
+    def is_process(self) -> bool:
+        return self.input_name in (STANDARD_INPUT, WITHHELD_INPUT)
 
 
 class Run:
@@ -43,6 +50,9 @@ class Run:
     def __init__(self, job: Job):
         self.job, self.granted, self.gas, self.stack = job, 0, 0, STACK_BYTES
         self.output, self.committed, self.hasher = bytearray(), None, blake3()
+        # The arguments of a process begin with its name.
+        self.args = job.args.partition(b"\0")[2] if job.is_process else job.args
+        self.has_used_input = False
         self.group: int | None = None
         self.graph: decoder.Graph | None = None
         self.tokens: list[int] = []
@@ -77,7 +87,17 @@ class Run:
     def charge_hash(self, count: int) -> None:
         self.charge(64 + count // 8 + min(count, 8192) // 4)
 
+    def finish(self, code: int) -> None:
+        """Ends a guest that has exited."""
+        if code == 0 and self.job.output_from != "stdout":
+            raise Ended("no_output_file")
+        self.charge(0)
+
+    def final_output(self) -> bytes:
+        return bytes(self.output)
+
     def input_cost(self, offset: int, count: int) -> int:
+        self.has_used_input = True
         end = min(offset + count, len(self.job.slice))
         if len(self.job.slice) <= HELD_BYTES or offset >= end:
             return count
@@ -104,6 +124,7 @@ class Run:
 
     def input_len(self) -> int:
         self.charge_call(0)
+        self.has_used_input = True
         return len(self.job.slice)
 
     def input_read(self, dst: int, offset: int, count: int) -> int:
@@ -267,11 +288,11 @@ class Run:
 
     def args_len(self) -> int:
         self.charge_call(0)
-        return len(self.job.args)
+        return len(self.args)
 
     def args_read(self, dst: int, offset: int, count: int) -> int:
         self.charge_call(count)
-        return self.copy(self.job.args, self.checked(dst, count), offset, count)
+        return self.copy(self.args, self.checked(dst, count), offset, count)
 
     def asset_len(self, index: int) -> int:
         self.charge_call(0)

@@ -49,7 +49,7 @@ class Check:
         return answer[0] == expected and f"\n{field}: " in answer[1]
 
     def guest(
-        self, module: Path, data: Path, outcome: str, *job: str, limits: Any = ()
+        self, module: Path, data: Path, outcome: str, *job: str, limits: Any = (), by_exec: bool = False
     ) -> list[Any]:
         """Runs a job on the node, and checks its proof. Returns the arguments of the verifier."""
         self.jobs += 1
@@ -57,7 +57,13 @@ class Check:
             return []
         metered, file = self.work / "metered.wasm", self.work / f"{data.name}.proof"
         self.run_node("module", "export", "--metered", module, metered)
-        self.run_node("run", "--module", module, "--out", self.work, *limits, *job, data)
+        if by_exec:
+            file = self.work / f"{module.name}.proof"
+            words = [word.removeprefix("--arg=") for word in job]
+            command = [self.node, "--data-dir", self.work / "data", "exec", "--out", self.work, *limits, module]
+            subprocess.run([*command, *words], input=data.read_bytes(), capture_output=True)
+        else:
+            self.run_node("run", "--module", module, "--out", self.work, *limits, *job, data)
         arguments = [file, data, "--module", module, "--metered", metered, *job]
         claimed = proofs.read_proof(file.read_bytes())["outcome"]["code"]
         code, text = self.verify(*arguments)
@@ -163,6 +169,25 @@ def check_batches(check: Check) -> int:
     return sum(len(data) > min(map(len, files)) for data in files)
 
 
+def check_changes(check: Check, files: Path, small: Path, empty: Path) -> None:
+    """Checks the output `changes`, in the usual world and in that of a process."""
+    sort, tour = GUESTS / "dist/sort-lines-c.wasm", GUESTS / "dist/sdk-tour-rust.wasm"
+    for by_exec in [False, True]:
+        source = [] if by_exec else ["--output-from=changes"]
+        options: dict[str, Any] = {"limits": ["--gas=50M", *source], "by_exec": by_exec}
+        check.guest(sort, small, "done", "--arg=-r", **options)
+        check.guest(files, small, "done", "--arg=one", **options)
+        check.guest(tour, empty, "failed", "--arg=code", **options)
+        for outcome in ["out_of_gas", "output_limit", "pointer_out_of_range"]:
+            stopped = check.small_guest(outcome, dict(guests.BODIES)[outcome])
+            arguments = check.guest(stopped, empty, outcome, **options)
+    if arguments:
+        (arguments[0].with_suffix(".output") / "stdout").write_text("invented")
+        if not check.reports(check.verify(*arguments), 1, "output"):
+            sys.exit("an invented stream is not reported")
+    check.guest(sort, small, "done", "--asset", f"a={small}", limits=["--output-from", "changes"])
+
+
 def run(check: Check) -> None:
     """Runs all guests on the node, and lets the verifier check their proofs and false ones."""
     work, every = check.work, check.every
@@ -200,6 +225,7 @@ def run(check: Check) -> None:
     for data in [small, long]:
         check.guest(files, data, "done", "--arg", "one", "--arg", "two")
     check.guest(reads, long, "done")
+    check_changes(check, files, small, work / "empty")
     for name, calls in [("products", guests.PRODUCTS), ("integers", guests.INTEGER_PRODUCTS)]:
         check.guest(check.small_guest(name, "".join(calls) + guests.END), long, "done")
     for version in (1, 2, 3):

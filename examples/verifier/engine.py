@@ -7,7 +7,8 @@ import wasmtime
 from blake3 import blake3
 from wasmtime import FuncType, TrapCode, ValType
 
-from abi import ABI, STACK_BYTES, Ended, Job, Run
+from abi import ABI, STACK_BYTES, WITHHELD_INPUT, Ended, Job, Run
+from changes import ChangesRun
 from wasi import WASI, Exit, WasiRun
 
 TABLE_ELEMENTS = 10_000
@@ -37,6 +38,11 @@ class Unverifiable(Exception):
 FUNCTIONS = {"compute": ABI, "wasi_snapshot_preview1": WASI}
 
 
+def refuse_withheld(run: Run) -> None:
+    if run.has_used_input and run.job.input_name == WITHHELD_INPUT:
+        raise Ended("input_range")
+
+
 def host_function(run: Run, name: str, params: list[Callable]) -> Callable:
     masks = [2**32 - 1 if kind is ValType.i32 else 2**64 - 1 for kind in params]
 
@@ -44,7 +50,12 @@ def host_function(run: Run, name: str, params: list[Callable]) -> Callable:
         run.state = values[-1]
         if name in WASI:
             run.begin_world()
-        result = getattr(run, name)(*(value & mask for value, mask in zip(values, masks)))
+        try:
+            result = getattr(run, name)(*(value & mask for value, mask in zip(values, masks)))
+        except Ended:
+            refuse_withheld(run)
+            raise
+        refuse_withheld(run)
         return run.state if result is None else (result, run.state)
 
     return call
@@ -93,9 +104,7 @@ def outcome_of(run: Run, module: wasmtime.Module) -> tuple[str, int | None]:
             code = call_guest(run, module)
         except Exit as exit:
             code = exit.args[0]
-        if code == 0 and run.job.output_from != "stdout":
-            return "no_output_file", None
-        run.charge(0)
+        run.finish(code)
     except Ended as ended:
         return str(ended), None
     except wasmtime.Trap as trap:
@@ -112,9 +121,9 @@ def execute(metered: bytes, job: Job) -> dict[str, Any]:
     # wasmtime refuses an engine whose stack for asynchronous calls is smaller, used or not.
     wasmtime._ffi.wasmtime_config_async_stack_size_set(config.ptr(), NATIVE_STACK_BYTES)
     config.max_wasm_stack = NATIVE_STACK_BYTES
-    if job.output_from in ("tree", "changes"):
+    if job.output_from == "tree":
         raise Unverifiable("the output is a tree of files, which this program does not pack")
-    run = WasiRun(job)
+    run = ChangesRun(job) if job.output_from == "changes" else WasiRun(job)
     run.store = wasmtime.Store(wasmtime.Engine(config))
     run.store.set_limits(memory_size=job.memory_max, table_elements=TABLE_ELEMENTS)
     module = wasmtime.Module(run.store.engine, metered)
@@ -136,11 +145,13 @@ def execute(metered: bytes, job: Job) -> dict[str, Any]:
     thread.join()
     if isinstance(results[0], Exception):
         raise results[0]
-    (code, failure), digest = results[0], blake3(run.output).hexdigest()
+    code, failure = results[0]
+    output = run.final_output()
+    digest = blake3(output).hexdigest()
     committed = run.committed.hex() if run.committed else digest
     return {
         "outcome": {"code": code} if failure is None else {"code": code, "failure": failure},
         "proof": committed if code == "done" else None,
-        "output": {"blake3": digest, "bytes": len(run.output)},
+        "output": {"blake3": digest, "bytes": len(output)},
         "gas": run.granted,
     }

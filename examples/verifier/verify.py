@@ -7,14 +7,15 @@ import sys
 from pathlib import Path
 from typing import Any
 
-from abi import BeyondClaim, Job
-from engine import Unverifiable, execute
-
-# The Python client reads proofs. It needs no installation here.
+# The Python client reads proofs and packs trees. It needs no installation here.
 sys.path.insert(0, str(Path(__file__).resolve().parents[2] / "python"))
 from compute_node import proof as proofs
-from compute_node.rules import PROFILES
+from compute_node.rules import PROCESS_INPUTS, PROFILES
 from compute_node.sources import digest_of
+from compute_node.tree import archive, files_in
+
+from abi import BeyondClaim, Job
+from engine import Unverifiable, execute
 
 AGREE, DISAGREE, ERROR = 0, 1, 2
 
@@ -58,13 +59,24 @@ def differences(claim: dict[str, Any], own: dict[str, Any]) -> list[str]:
     ]
 
 
+def digest_at(output: Path, job: Job) -> Any:
+    """Returns the digest of a saved output. The node saves `changes` as a directory."""
+    if not output.is_dir():
+        return digest_of(output)
+    files = files_in(output) if job.output_from == "changes" else None
+    return None if files is None else digest_of(b"".join(archive(files, job.time_s)))
+
+
 def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
     """Returns the exit code and the lines to print."""
     claim = proofs.read_proof(options.proof.read_bytes())
     if options.key is not None and (other := differences(claim, {"signer": options.key.lower()})):
         return DISAGREE, ["disagree", *other]
+    if "/" in claim["job.world.asset_names"]:
+        raise Unverifiable("the job has a root tree, which this program does not unpack")
     data = options.slice.read_bytes()
-    args = b"\0".join(arg.encode(errors="surrogateescape") for arg in options.arg)
+    program = [options.module.name] if claim["job.world.input_name"] in PROCESS_INPUTS else []
+    args = b"\0".join(arg.encode(errors="surrogateescape") for arg in program + options.arg)
     environment = b"\0".join(text.encode(errors="surrogateescape") for text in options.env)
     named = [asset.partition("=") for asset in options.asset]
     assets = [Path(file).read_bytes() for _, _, file in named]
@@ -90,6 +102,8 @@ def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
         output_max=claim["job.limits.output_bytes"],
         output_from=claim["job.world.output"],
         gas_claimed=claim["gas"],
+        input_name=claim["job.world.input_name"],
+        time_s=claim["job.world.time_unix_ms"] // 1_000,
     )
     try:
         result = execute(options.metered.read_bytes(), job)
@@ -104,7 +118,7 @@ def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
         if claim["output"]["bytes"] == 0:
             return AGREE, [agree]
         return AGREE, [agree, f"not checked: the output, because there is no `{output}`"]
-    if output.is_dir() or digest_of(output) != claim["output"]:
+    if digest_at(output, job) != claim["output"]:
         return DISAGREE, ["disagree", f"output: `{output}` is not the one that the proof names"]
     return AGREE, [agree]
 

@@ -22,7 +22,7 @@ class WasiRun(Run):
         super().__init__(job)
         self.has_world = False
         self.positions = {SLICE: 0, OUTPUT: 0, LOG: 0, DIRECTORY: 0}
-        self.texts = b"program\0" + (job.args + b"\0" if job.args else b"")
+        self.texts = (b"" if job.is_process else b"program\0") + (job.args + b"\0" if job.args else b"")
 
     def begin_world(self) -> None:
         """The first call also pays for the files that the program begins with."""
@@ -89,17 +89,22 @@ class WasiRun(Run):
         if total >= 2**32:
             return INVALID
         position = self.positions[fd]
+        if total > 0:
+            self.write(fd, position, buffers)
+        self.positions[fd] = position + total
+        self.store_number(written, total)
+        return 0
+
+    def write(self, fd: int, position: int, buffers: list[tuple[int, int]]) -> None:
         is_output = fd == OUTPUT and self.job.output_from == "stdout"
-        if is_output and total > 0:
+        total = sum(size for _, size in buffers)
+        if is_output:
             self.grow_output(position + total, total)
         for source, size in buffers:
             data = self.load(source, size)
             if is_output:
                 self.output[position : position + size] = data
             position += size
-        self.positions[fd] = position
-        self.store_number(written, total)
-        return 0
 
     def grow_output(self, end: int, count: int) -> None:
         growth = min(end, self.job.output_max) - len(self.output)
@@ -114,6 +119,7 @@ class WasiRun(Run):
             return BAD_FILE
         is_output = fd == OUTPUT and self.job.output_from == "stdout"
         size = len(self.job.slice) if fd == SLICE else len(self.output) if is_output else 0
+        self.has_used_input |= fd == SLICE and whence == 2
         if whence > 2:
             return INVALID
         signed = offset - 2**64 if offset >= 2**63 else offset
@@ -124,13 +130,16 @@ class WasiRun(Run):
         self.store_number(result, position, 8)
         return 0
 
+    def file_type(self, fd: int) -> int:
+        return 3 if fd == DIRECTORY else 4
+
     def fd_fdstat_get(self, fd: int, result: int) -> int:
         self.charge_call(24)
         if fd not in self.positions:
             return BAD_FILE
         lacks = LIST_RIGHT | (WRITE_RIGHT if fd == SLICE else READ_RIGHT)
-        file_type, rights = (3, ALL_RIGHTS) if fd == DIRECTORY else (4, ALL_RIGHTS & ~lacks)
-        status = file_type | rights << 64 | ALL_RIGHTS << 128
+        rights = ALL_RIGHTS if fd == DIRECTORY else ALL_RIGHTS & ~lacks
+        status = self.file_type(fd) | rights << 64 | ALL_RIGHTS << 128
         self.store_number(result, status, 24)
         return 0
 
