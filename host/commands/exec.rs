@@ -3,8 +3,8 @@
 mod options;
 mod job;
 mod changes;
-mod streams;
 mod diff;
+mod streams;
 mod write;
 mod save;
 

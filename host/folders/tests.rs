@@ -192,7 +192,7 @@ fn a_part_of_the_content_is_needed_until_it_has_a_copy() {
 
 /// Otherwise a peer could test guesses of the receiver's own files.
 #[test]
-fn a_file_of_the_inbox_is_a_copy_only_if_a_merge_has_read_its_entry() {
+fn a_file_is_a_copy_only_if_a_merge_has_read_its_entry() {
     let former = Some(FormerVersion { digest: Digest::of(b"hello"), increment: ID });
     let deletion = FolderEntry { change: EntryChange::Delete, former, ..file("a", &[]) };
     let later = increment(&[deletion]).1.manifest(ID).unwrap();
