@@ -77,6 +77,9 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     }
     transaction.map(|transaction| transaction.apply(&records)).transpose()?;
     changes::list(&changes, args);
+    if !args.write {
+        write::note_unwritten(&changes, args, &job.project);
+    }
     result.note_scratch(args);
     Ok(code)
 }
@@ -90,7 +93,7 @@ async fn run_guest(
 ) -> anyhow::Result<RunAnswer> {
     let mut printer = StreamPrinter::new(args.diff);
     let answer = printer.follow(client, job.request.clone()).await?;
-    if answer.result.outcome != Outcome::InputRange {
+    if !answer.result.proof.asks_for_input() {
         return Ok(answer);
     }
     let bytes_max = session.node.config()?.slice_bytes_max;

@@ -5,10 +5,12 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use compute_base::digest::Digest;
 use compute_base::node_files::{self, NodeFiles, read_input};
 use compute_base::storage::if_exists;
 use compute_jobs::job::COPIED_BYTES_MAX;
@@ -19,6 +21,9 @@ use crate::left_out::LeftOut;
 
 /// Most entries of an archive, in which each has a header of 512 bytes.
 pub const ENTRIES_MAX: usize = (COPIED_BYTES_MAX / 512) as usize;
+
+/// 1981 to 1999: a ZIP file can have these times, and a guest's clock starts after them.
+const CONTENT_TIMES_S: Range<u64> = 347_155_200..946_684_800;
 
 /// Subdirectories that a refusal names.
 const NAMED_MAX: usize = 3;
@@ -121,6 +126,8 @@ pub struct TreePacker {
     pub archive: ArchiveWriter<Vec<u8>>,
     /// The files and directories that the archive has.
     pub sources: Vec<PathBuf>,
+    /// Whether each file gets a time that follows from its content.
+    pub has_times: bool,
     nodes: NodeFiles,
 }
 
@@ -128,7 +135,7 @@ impl TreePacker {
     pub fn new() -> Self {
         // The time is unknown, so that another copy of the directory gives the same archive.
         let archive = ArchiveWriter::new(Vec::new(), 0);
-        Self { archive, sources: Vec::new(), nodes: NodeFiles::default() }
+        Self { archive, sources: Vec::new(), has_times: false, nodes: NodeFiles::default() }
     }
 
     /// Adds the listing of `top` below the directory `place` of the archive.
@@ -162,7 +169,11 @@ impl TreePacker {
             }
             WalkedKind::File { .. } => {
                 let left = COPIED_BYTES_MAX.saturating_sub(self.archive.destination().len() as u64);
-                self.archive.file(name, &read_input(source, left, &self.nodes)?)
+                let content = read_input(source, left, &self.nodes)?;
+                self.archive.set_time(if self.has_times { time_of(&content) } else { 0 });
+                self.archive.file(name, &content)?;
+                self.archive.set_time(0);
+                Ok(())
             }
         }
     }
@@ -172,6 +183,14 @@ impl TreePacker {
         let archive = std::mem::take(self.archive.destination());
         Ok(PackedDirectory { archive, sources: self.sources })
     }
+}
+
+/// Returns a time for a content. Tools such as Python take a file with its former time and length
+/// for unchanged, so one time for all files would let them use stale caches.
+fn time_of(content: &[u8]) -> u64 {
+    let [a, b, c, d, ..] = *Digest::of(content).as_bytes();
+    let number = u64::from(u32::from_le_bytes([a, b, c, d]));
+    CONTENT_TIMES_S.start + number % (CONTENT_TIMES_S.end - CONTENT_TIMES_S.start)
 }
 
 pub struct PackedDirectory {

@@ -18,7 +18,7 @@ use compute_sandbox::process::NODES_MAX;
 use crate::left_out::LeftOut;
 use crate::listing::{PackedDirectory, TreePacker, WalkedEntry, check_size, list};
 use crate::output_directory::TEMPORARY;
-use crate::tree_filter::{TreeFilter, with_remedy};
+use crate::tree_filter::{TreeFilter, is_of_command, with_remedy};
 
 /// Files of the world that are not from the tree, such as streams, devices and `/tmp`.
 const OWN_NODES: usize = 16;
@@ -88,6 +88,14 @@ impl ProjectMount {
         names.filter(|name| *name != Component::CurDir).collect()
     }
 
+    /// Returns the directory of `--out`, if it is below this one and has more than results.
+    fn out_with_other_files(&self) -> Option<PathBuf> {
+        let out = self.out.as_deref()?;
+        let mut paths = self.real.join(out).read_dir().ok()?.flatten().map(|entry| entry.path());
+        let is_pack = |path: &Path| path.as_os_str().as_bytes().ends_with(b".proof.zip");
+        paths.any(|path| !is_of_command(&path) && !is_pack(&path)).then(|| self.shown(out))
+    }
+
     /// Returns why an entry is not in the tree, unless that is because of a directory above it.
     fn omits(
         &self,
@@ -145,6 +153,13 @@ impl Project {
         let (special, unnamed) = (special.clone(), unnamed.clone());
         LeftOut { special, unnamed, ..LeftOut::default() }.print("the guest's directory");
         self.patterns.warnings().for_each(|warning| print_error("warning", &warning));
+        for out in self.mounts.iter().filter_map(ProjectMount::out_with_other_files) {
+            let out = out.display();
+            print_error(
+                "note",
+                &format_args!("the guest lacks all files of `{out}`, which is --out"),
+            );
+        }
     }
 
     /// Returns the mount that has a path of the guest, and the path below it.
@@ -251,6 +266,7 @@ impl ProjectWalk {
         // A directory must precede the mounts inside it.
         listings.sort_by(|(_, one), (_, other)| one.directory.guest.cmp(&other.directory.guest));
         let mut packer = TreePacker::new();
+        packer.has_times = true;
         for (entries, ProjectMount { directory: GuestDirectory { host, guest }, .. }) in &listings {
             let name = if *guest == Path::new("") { Path::new(".") } else { guest };
             packer.archive.directory(name.as_os_str().as_bytes())?;

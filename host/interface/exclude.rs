@@ -36,6 +36,7 @@ pub fn is_unreadable(path: &Path) -> bool {
     }
 }
 
+#[derive(Default)]
 pub struct ExcludePatterns(Vec<ExcludePattern>);
 
 /// Each pattern has its own matcher, because a set reports only the last one that matches.

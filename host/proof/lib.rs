@@ -37,7 +37,7 @@ use compute_primitives::digest::Digest;
 use compute_primitives::execution::Execution;
 use compute_primitives::limits::{Limits, Usage};
 use compute_primitives::outcome::Outcome;
-use compute_primitives::settings::{OutputSource, WorldSettings};
+use compute_primitives::settings::{OutputSource, WITHHELD_INPUT, WorldSettings};
 
 pub use self::arguments::likely_args;
 pub use self::batch::{BATCH_MAX, BatchPlace, statement};
@@ -322,6 +322,12 @@ impl SliceProof {
 
     pub const fn outcome(&self) -> Outcome {
         self.claim.outcome()
+    }
+
+    /// Returns whether the guest has only asked for its withheld input, which is no failure.
+    #[doc(hidden)]
+    pub fn asks_for_input(&self) -> bool {
+        self.outcome() == Outcome::InputRange && self.job().world.input_name == WITHHELD_INPUT
     }
 
     /// Returns the proof hash; see [`Claim::proof`].

@@ -13,7 +13,8 @@ const REASON_CHARS_MAX: usize = 256;
 /// Logs a run whose guest failed. Results from a cache are not logged.
 pub fn log_failed_guest(limit: &LineLimit, modules: &Arc<Modules>, observation: &Observation<'_>) {
     let Ok(answer) = observation.result else { return };
-    if answer.source != CacheSource::Run || answer.result.outcome.is_done() {
+    let has_failed = !answer.result.outcome.is_done() && !answer.result.proof.asks_for_input();
+    if answer.source != CacheSource::Run || !has_failed {
         return;
     }
     let Some(AdmittedLine { left_out }) = limit.admit(Instant::now()) else { return };

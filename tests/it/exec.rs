@@ -70,6 +70,11 @@ fn tool(steps: &str) -> String {
                 text(path),
                 text(content)
             ),
+            ["time", path] => format!(
+                "(drop (call $path_filestat_get (i32.const 3) (i32.const 1) {} (i32.const 64)))
+                (call $put (i32.const 1) (i32.const 112) (i32.const 8))",
+                text(path)
+            ),
             ["touch", path] => on_path(
                 "path_filestat_set_times",
                 format!("(i32.const 1) {} (i64.const 0) (i64.const 0) (i32.const 8)", text(path)),
@@ -108,4 +113,10 @@ fn files_in(top: &Path) -> BTreeMap<PathBuf, Option<String>> {
         }
     }
     files
+}
+
+/// Returns the packs in a directory.
+fn packs_in(directory: &Path) -> Vec<PathBuf> {
+    let names = files_in(directory).into_keys();
+    names.filter(|it| it.extension() == Some("zip".as_ref())).map(|it| directory.join(it)).collect()
 }

@@ -101,8 +101,10 @@ def verify_in_javascript(node: Node) -> None:
     (node.work / "in").mkdir()
     for source, code in ("nop\n", 0), ("nonsense\n", 1):
         (node.work / "in/a.s").write_text(source)
-        ran = node.run("exec", "--dir=in", "--write", "--out=saved", PROGRAMS / "avr-as.wasm", "-o", "in/a.o", "in/a.s")
-        command = ["node", package / "cli.js", node.work / "saved/avr-as.wasm.proof.zip"]
+        tool = [PROGRAMS / "avr-as.wasm", "-o", "in/a.o", "in/a.s"]
+        ran = node.run("exec", "--dir=in", "--write", f"--out=saved{code}", *tool)
+        [pack] = (node.work / f"saved{code}").iterdir()
+        command = ["node", package / "cli.js", pack]
         verified = subprocess.run(command, capture_output=True, text=True)
         node.expect((ran.returncode, verified.returncode) == (code, 0), f"{ran}\n{verified}")
 

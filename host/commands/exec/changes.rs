@@ -152,8 +152,4 @@ pub fn list(changes: &[GuestChange<'_>], args: &ExecArgs) {
         }
         print_error(verb, &format_args!("{}{end}", change.shown().display()));
     }
-    if !args.write && changes.iter().any(GuestChange::differs) {
-        let diff = if args.diff { "" } else { "--diff shows the changes, and " };
-        print_error("note", &format_args!("nothing is written; {diff}--write applies them"));
-    }
 }

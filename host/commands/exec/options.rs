@@ -54,7 +54,7 @@ pub struct ExecArgs {
     #[arg(long)]
     pub(super) no_cache: bool,
     /// Save the result in DIR, as PROGRAM.proof and PROGRAM.output; with --write, as the pack
-    /// PROGRAM.proof.zip, which also has the former files
+    /// PROGRAM.JOB.proof.zip, which also has the former files
     #[arg(short, long, value_name = "DIR")]
     pub(super) out: Option<PathBuf>,
     #[command(flatten)]

@@ -24,6 +24,9 @@ use compute_verifier::{Evidence, HeldFiles, JobParts, Signers};
 
 const REMEDY: &str = "choose another directory with --out";
 
+/// Digits of the job's digest in the name of a pack.
+const JOB_DIGITS: usize = 12;
+
 pub struct SavedResult<'a> {
     pub args: &'a ExecArgs,
     pub job: &'a ProcessJob,
@@ -36,15 +39,11 @@ impl SavedResult<'_> {
         if !self.args.write {
             return self.write_files(out);
         }
+        // A pack may have the only copy of the former files, so that of another job stays.
+        let job = self.answer.result.proof.job().digest().to_string();
         let proof = ResultLayout::of_input(out, self.args.program()).proof();
-        let pack = proof.with_added_extension("zip");
-        let earlier = self.new_files().digest_of_earlier(&pack);
-        self.write_pack(&pack).with_context(|| format!("cannot save `{}`", pack.display()))?;
-        if earlier.is_some() && earlier != self.new_files().digest_of_earlier(&pack) {
-            let replaced = format!("replaced the earlier pack `{}`", pack.display());
-            print_error("warning", &format_args!("{replaced}; to keep both, choose another --out"));
-        }
-        Ok(())
+        let pack = proof.with_extension(format!("{job:.JOB_DIGITS$}.proof.zip"));
+        self.write_pack(&pack).with_context(|| format!("cannot save `{}`", pack.display()))
     }
 
     fn new_files(&self) -> NewFiles {

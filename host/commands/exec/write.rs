@@ -1,6 +1,7 @@
 //! `--write`: turns the changes of a guest into one transaction, or refuses all of them.
 
 use std::collections::HashMap;
+use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -13,7 +14,7 @@ use compute_base::text::shell_word;
 use compute_base::time::system_clock;
 use compute_files::inputs::is_hidden;
 use compute_files::project::Project;
-use compute_interface::exclude::ExcludePatterns;
+use compute_interface::exclude::{ExcludePatterns, is_system_file};
 use compute_view::session::StepFile;
 use compute_write_back::{
     GuestView, NewContents, PlanRecords, TargetDirectory, WritePlan, WriteRefusal,
@@ -31,7 +32,10 @@ struct ProjectView {
 
 impl GuestView for ProjectView {
     fn hides(&self, path: &str) -> bool {
-        !self.first.contains_key(path) && self.top.join(path).symlink_metadata().is_ok()
+        // Any other entry that the guest lacks is new.
+        let real = self.top.join(path);
+        let is_left_out = |it: Metadata| !(it.is_file() || it.is_dir()) || is_system_file(&real);
+        !self.first.contains_key(path) && real.symlink_metadata().is_ok_and(is_left_out)
     }
 
     fn forbids(&self, _: &str) -> Option<String> {
@@ -77,6 +81,20 @@ impl<'a> CheckedChanges<'a> {
         spared.iter().for_each(|note| print_error("note", note));
         ensure!(missed.is_empty(), "only some changes are written: {}", missed.join("; "));
         Ok(())
+    }
+}
+
+/// Tells a user without `--write` what that option would do.
+pub fn note_unwritten(changes: &[GuestChange<'_>], args: &ExecArgs, project: &Project) {
+    let diff = if args.diff { "" } else { "--diff shows the changes, and " };
+    let note = |end: &str| print_error("note", &format_args!("nothing is written; {diff}{end}"));
+    match allowed_changes(changes, &ExcludePatterns::default(), project) {
+        Ok(_) if changes.iter().any(GuestChange::differs) => note("--write applies them"),
+        Ok(_) => {}
+        Err(refusal) => {
+            note("--write would refuse these:");
+            refusal.lines().for_each(|line| print_error("note", &line));
+        }
     }
 }
 

@@ -245,7 +245,8 @@ impl ListRuns {
     /// Applies all filters but `module` and `search`.
     fn admits(&self, entry: &ListEntry) -> bool {
         let run = &entry.summary;
-        self.kind.as_ref().is_none_or(|wanted| *wanted == run.kind)
+        !entry.proof.as_ref().is_some_and(SliceProof::asks_for_input)
+            && self.kind.as_ref().is_none_or(|wanted| *wanted == run.kind)
             && self.state.is_none_or(|wanted| wanted == run.state)
             && self.failed.is_none_or(|wanted| wanted == run.is_unsuccessful())
             && (self.outcome.is_none() || self.outcome == run.outcome)

@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Stdio;
 use std::time::SystemTime;
 
-use super::{exec, files_in, tool};
+use super::{exec, files_in, packs_in, tool};
 use crate::support::{Ran, Workplace, size};
 
 const NOT_WRITTEN: &str =
@@ -53,9 +53,10 @@ fn the_guest_has_only_its_directories_and_a_scratch_one() {
     }
     let reads = "cat in/slice; cat assets/x; cat out/x; cat d/.git/x; cat target/x; cat saved/x; \
         cat node-data/config.toml; cat .hidden; write tmp/x scratch; cat tmp/x";
+    let note = "note: the guest lacks all files of `saved`, which is --out\n";
     for _ in 0..2 {
         let ran = exec(&here, "--dir . --exclude target --out saved", reads);
-        ran.is(0, "<in/slice><assets/x><out/x><.hidden>scratch", "");
+        ran.is(0, "<in/slice><assets/x><out/x><.hidden>scratch", note);
     }
     let dropped = exec(&here, "--dir . --write", "mkdir tmp/d; write tmp/d/x 1").stderr;
     assert!(dropped.contains("dropped: `tmp/d`"), "{dropped}");
@@ -124,7 +125,7 @@ fn one_forbidden_change_refuses_all() {
     symlink("../outside", here.path("p/link")).unwrap();
     let options = "--dir p::. --exclude secret --out p/saved --write";
     exec(&here, options, "exit 0");
-    let pack = || fs::read(here.path("p/saved/tool.wat.proof.zip")).unwrap();
+    let pack = || fs::read(&packs_in(&here.path("p/saved"))[0]).unwrap();
     let (before, first_pack) = (files_in(&here.path("p")), pack());
     for (steps, reason) in [
         ("mkdir .git; write .git/config evil", "`.git` is never written"),
@@ -141,8 +142,10 @@ fn one_forbidden_change_refuses_all() {
         assert!(ran.code == 125 && ran.stderr.contains(reason), "{steps}: {ran:?}");
         assert!(files_in(&here.path("p")) == before && pack() == first_pack, "{steps}");
     }
+    let preview = exec(&here, "--dir p::.", "write .env new").stderr;
+    assert!(preview.contains("would refuse") && preview.contains("--write-hidden"), "{preview}");
     assert_eq!(exec(&here, "--dir p/.git::. --write", "write config evil").code, 125);
-    assert_eq!(exec(&here, options, "write a new; trap").code, 134);
+    assert_eq!(exec(&here, "--dir p::. --write", "write a new; trap").code, 134);
     assert_eq!(files_in(&here.path("p")), before);
     assert_eq!(fs::read(here.path("outside/x")).unwrap(), b"x");
     let ran = exec(&here, "--dir p::. --write --write-hidden /.env", "write .env new");
@@ -158,9 +161,10 @@ fn a_file_that_has_changed_meanwhile_is_not_overwritten() {
     let mut child = command.spawn().unwrap();
     child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
     here.file("p/a", "user");
+    here.file("p/new", "user");
     let before = files_in(&here.path("p"));
     let ran = Ran::from(child.wait_with_output().unwrap());
-    assert!(ran.code == 125 && ran.stderr.contains("`a`"), "{ran:?}");
+    assert!(ran.code == 125 && ran.stderr.contains("`a`, `new`"), "{ran:?}");
     assert_eq!(files_in(&here.path("p")), before);
 }
 
@@ -204,6 +208,17 @@ fn a_written_file_keeps_its_mode_and_gets_a_new_time() {
     }
     let mode = |name| here.path(name).metadata().unwrap().permissions().mode() & 0o777;
     assert_eq!([mode("p/a"), mode("p/c")], [0o755, 0o600]);
+}
+
+#[test]
+fn the_time_of_a_file_changes_only_with_its_content() {
+    let here = project();
+    here.file("tool.wat", tool("time a"));
+    let times = ["one", "two", "one"].map(|text| {
+        here.file("p/a", text);
+        here.command("exec --dir p::. tool.wat".split(' ')).output().unwrap().stdout
+    });
+    assert!(times[0] != times[1] && times[0] == times[2], "{times:?}");
 }
 
 #[test]

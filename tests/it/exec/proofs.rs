@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
 
-use super::{exec, files_in, tool};
+use super::{exec, files_in, packs_in, tool};
 use crate::support::{Ran, Workplace};
 
 const STEPS: &str = "out said; err noted; write a new; remove b; exit 3";
@@ -58,23 +58,24 @@ fn the_pack_of_a_write_is_enough_and_as_private_as_the_project() {
         assert!(ran.code == 3 && ran.stdout == "piped said", "{ran:?}");
         assert!(ran.stderr.contains("/.input, /a, /b"), "{ran:?}");
         assert!(!here.path("b").exists());
-        let pack = here.path("saved/tool.wat.proof.zip");
+        let pack = &packs_in(&here.path("saved"))[0];
         assert_eq!(pack.metadata().unwrap().permissions().mode() & 0o044, pack_mode);
         assert_agrees(&Workplace::new(), &format!("verify {}", pack.display()));
     }
 }
 
 #[test]
-fn a_pack_spares_an_earlier_result_and_warns_of_an_earlier_pack() {
+fn a_pack_spares_an_earlier_result_and_the_pack_of_another_job() {
     let here = project();
     exec(&here, "--dir . --out saved", STEPS);
     let earlier = files_in(&here.path("saved"));
-    for warns in [false, true] {
+    for packs in [1, 2, 2] {
         let ran = exec(&here, "--dir . --write --out saved", STEPS);
-        assert_eq!((ran.code, ran.stderr.contains("replaced")), (3, warns), "{ran:?}");
+        assert!(ran.code == 3 && !ran.stderr.contains("lacks"), "{ran:?}");
+        assert_eq!(packs_in(&here.path("saved")).len(), packs);
     }
     let mut files = files_in(&here.path("saved"));
-    files.retain(|path, _| !path.ends_with("tool.wat.proof.zip"));
+    files.retain(|path, _| path.extension() != Some("zip".as_ref()));
     assert_eq!(files, earlier);
 }
 
@@ -84,10 +85,8 @@ fn an_inherited_variable_enters_a_pack_only_by_choice() {
     let ran = exec(&here, "--dir . --write --out saved --env PATH", STEPS);
     assert!(ran.code == 125 && ran.stdout.is_empty() && ran.stderr.contains("--with-env"));
     assert_eq!(exec(&here, "--dir . --write --out saved --env PATH --without-env", STEPS).code, 3);
-    assert_eq!(
-        Workplace::new().node(["verify".into(), here.path("saved/tool.wat.proof.zip")]).code,
-        2
-    );
+    let pack = packs_in(&here.path("saved")).remove(0);
+    assert_eq!(Workplace::new().node(["verify".into(), pack]).code, 2);
 }
 
 #[test]

@@ -93,6 +93,7 @@ fn the_start_with_input_prints_nothing_twice() {
         assert_eq!(ended.stdout, [&prompt["name?".len()..], input.as_bytes()].concat());
         assert_eq!((ended.status.code(), &ended.stderr[..]), (Some(0), &b"noteend"[..]));
     }
+    assert_eq!(here.run("list --failed --json").stdout, "");
 }
 
 #[test]
