@@ -12,6 +12,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 
 use self::search::SearchArgs;
+use crate::driver::DriverArgs;
 use crate::engines::{Engines, parse_engines};
 use crate::verdict::{colored, exit_status};
 use crate::verify::print_verdict_text;
@@ -110,9 +111,8 @@ pub struct CompareArgs {
     /// The runtime of Python scripts [default: as for `run`]
     #[arg(long, value_name = "NAME", conflicts_with = "root")]
     runtime: Option<ModuleName>,
-    /// Call this function of each component; an input has its arguments as JSON
-    #[arg(long, value_name = "FUNCTION")]
-    invoke: Option<String>,
+    #[command(flatten)]
+    call: DriverArgs,
     #[command(flatten)]
     job: JobInputArgs,
 }
@@ -122,6 +122,7 @@ Examples:
   node compare old.wasm new.wasm inputs/ --shrink
   node compare old.wasm new.wasm seeds/ --search --corpus found/
   node compare parser.wasm seeds/ --search=1000000
+  node compare target.wasm --driver libfuzzer seeds/ --search
   node compare reference.py port.wasm inputs/*.csv --junit report.xml
   node compare new.wasm inputs/ --expected results/ --gas-increase-max 5%
   node compare --guest old.wasm --guest new.wasm scripts/*.js

@@ -17,11 +17,12 @@ use compute_jobs::job::{BUILT_IN, BuiltInModule, built_in_named};
 use compute_jobs::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
 use compute_remote::modules::ShowModule;
 use compute_remote::{Session, SliceConfig};
-use compute_rerun::{GuestError, GuestReader, JobInputs, NamedGuest, SliceSource, Verifier};
+use compute_rerun::{GuestError, GuestReader, JobInputs, SliceSource, Verifier};
 use compute_runner::batch::{BatchRequest, GuestSource};
+use compute_sandbox::library::linked_function;
 use compute_sandbox::{
     ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
-    THIS_PROGRAM, format_of,
+    Refusal, THIS_PROGRAM, format_of,
 };
 
 /// Bytes that are read of a file: more than any limit admits, so that the report names the other
@@ -106,11 +107,18 @@ pub fn check_invocable(
 }
 
 pub fn check_has_functions(linked: &[u8], name: &str, function: &str) -> anyhow::Result<()> {
-    ensure!(
-        !ComponentSummary::of(linked).functions.is_empty(),
-        "cannot invoke `{function}`: `{name}` is a core module, a command or a handler; omit \
-        --invoke, or build a component whose world exports only functions"
-    );
+    match linked_function(linked) {
+        Some(own) => ensure!(
+            own == function,
+            "cannot invoke `{function}`: `{name}` has its driver already, which does not call \
+            that function; omit --invoke, or name the library's own file"
+        ),
+        None => ensure!(
+            !ComponentSummary::of(linked).functions.is_empty(),
+            "cannot invoke `{function}`: `{name}` is a core module, a command or a handler; omit \
+            --invoke, add --driver, or build a component whose world exports only functions"
+        ),
+    }
     Ok(())
 }
 
@@ -198,7 +206,7 @@ pub fn meter(
     metered.map_err(|error| unusable(module, error.into()))
 }
 
-fn bytes_of(reader: &GuestReader, module: &OsStr) -> anyhow::Result<Vec<u8>> {
+pub fn bytes_of(reader: &GuestReader, module: &OsStr) -> anyhow::Result<Vec<u8>> {
     match find(module, reader.stored())? {
         NamedModule::Stored(digest) => {
             reader.stored().read(&digest).map_err(|error| unusable(module, error.into()))
@@ -207,12 +215,7 @@ fn bytes_of(reader: &GuestReader, module: &OsStr) -> anyhow::Result<Vec<u8>> {
     }
 }
 
-/// Admits the guest that `--module` names, for the reruns of proofs.
-pub fn admit(reader: &GuestReader, module: &OsStr) -> anyhow::Result<NamedGuest> {
-    reader.guest("module", bytes_of(reader, module)?).map_err(|error| unusable(module, error))
-}
-
-fn unusable(module: &OsStr, error: GuestError) -> anyhow::Error {
+pub fn unusable(module: &OsStr, error: GuestError) -> anyhow::Error {
     let name = Path::new(module).display();
     match error {
         GuestError::Prepare(PrepareError::Refused(report)) => {
@@ -225,9 +228,8 @@ fn unusable(module: &OsStr, error: GuestError) -> anyhow::Error {
 /// Returns the first rule that a module breaks, and a remedy.
 fn first(report: &GateReport) -> String {
     let first = report.refusals.first();
-    first.map_or_else(String::new, |refusal| {
-        format!("[{}]: {refusal}; {}", refusal.code(), refusal.hint())
-    })
+    let line = |(first, reason): (&Refusal, _)| format!("[{}]: {reason}", first.code());
+    first.zip(report.reason()).map(line).unwrap_or_default()
 }
 
 /// Returns the default name of an uploaded module: `word-count` for `dist/Word Count.wasm`.

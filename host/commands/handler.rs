@@ -6,7 +6,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::json;
 
-use super::{ExitStatus, guest, print_one};
+use super::{ExitStatus, guest, print_error, print_one};
 use compute_base::digest::Digest;
 use compute_files::tree;
 use compute_jobs::job::parse_variable;
@@ -44,6 +44,15 @@ pub fn configure(args: &HandlerArgs, json: bool, session: &Session) -> anyhow::R
     session.node.create()?.check(root.as_ref().map_or(0, Vec::len) as u64)?;
     let stored = HandlerStore::in_state(&session.state).set(&module, &settings, root.as_deref());
     stored.with_context(|| format!("cannot store the settings of `{}`", args.module))?;
+    // Any module can answer there, so only its user knows whether it is a handler.
+    if settings != HandlerSettings::default() {
+        let note = format_args!(
+            "these settings apply only to a handler, at /handlers/{}; `run` and /v1/slices ignore \
+            them, and take their own --env and --root",
+            args.module
+        );
+        print_error("note", &note);
+    }
     let HandlerSettings { environment, request_time, root } = settings;
     let names: Vec<&str> = environment.iter().filter_map(|it| it.split('=').next()).collect();
     let object =

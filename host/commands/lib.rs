@@ -10,6 +10,7 @@ mod waiting;
 pub mod report;
 /// Guests of the command line, and what reads and verifies them.
 pub mod guest;
+mod driver;
 mod program;
 mod place;
 mod handler;

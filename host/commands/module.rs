@@ -2,6 +2,8 @@
 
 mod image;
 mod source;
+mod history;
+mod add;
 mod get;
 
 use std::ffi::{OsStr, OsString};
@@ -11,27 +13,27 @@ use anyhow::{Context as _, bail};
 use clap::Subcommand;
 use serde_json::{Value, json};
 
+use self::add::{add, check};
 use self::get::GetArgs;
+use super::driver::DriverArgs;
 use super::handler::{self, HandlerArgs};
-use super::waiting::{while_compiling, while_showing};
+use super::waiting::while_showing;
 use super::{ExitStatus, guest, print, print_error, print_one, report};
-use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::quantity::counts;
-use compute_base::time::timestamp;
 use compute_files::job_inputs::JobInputArgs;
 use compute_files::{ExistingFile, NewFiles, Spool};
-use compute_interface::client::{ApiError, BlockingClient, ReceivedProblem};
+use compute_interface::client::{ApiError, BlockingClient};
 use compute_interface::figures;
 use compute_interface::table::Heading::{Number, Text};
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::note_missing_node;
 use compute_jobs::modules::commands::{
-    ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, RemoveStoredModule, StoreModule,
+    ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, RemoveStoredModule,
 };
 use compute_jobs::modules::{ModuleKey, ModuleName, ModuleRecord};
-use compute_remote::{ApiPart, Session, modules as remote, warn_of_weak_confinement};
-use compute_sandbox::{ComponentSummary, GateReport, MeterFor, ModuleFormat, format_of};
+use compute_remote::{ApiPart, Session, modules as remote};
+use compute_sandbox::{MeterFor, ModuleFormat, format_of};
 
 #[derive(Subcommand)]
 pub enum ModuleCommand {
@@ -43,6 +45,8 @@ pub enum ModuleCommand {
         /// Name for the module; a name of another module moves to this one
         #[arg(long)]
         name: Option<ModuleName>,
+        #[command(flatten)]
+        call: DriverArgs,
     },
     /// Add a module under the name of its file, such as `words` for words.wasm
     Upload {
@@ -52,16 +56,26 @@ pub enum ModuleCommand {
         /// Another name for the module
         #[arg(long)]
         name: Option<ModuleName>,
+        #[command(flatten)]
+        call: DriverArgs,
     },
     /// Fetch a well-known program from PyPI, a pack or a remote, and store it under its name
     Get(GetArgs),
     /// Print a line for each stored module, by digest: digest, bytes, names
     List,
-    /// Print the record of a stored module
+    /// Print the record of a stored module, and the earlier builds of a name
     Show {
         /// A stored module
         #[arg(value_name = "NAME|DIGEST")]
         module: ModuleKey,
+    },
+    /// Move a name back to an earlier build
+    Rollback {
+        /// The name of a stored module
+        name: ModuleName,
+        /// A stored module [default: the build that had the name last; a second rollback undoes
+        /// the first]
+        digest: Option<Digest>,
     },
     /// Set the files, the variables and the clock of a handler; without options, remove them
     Configure(HandlerArgs),
@@ -86,6 +100,8 @@ pub enum ModuleCommand {
         /// .wasm or .wat; - for standard input
         #[arg(value_name = "FILE")]
         file: PathBuf,
+        #[command(flatten)]
+        call: DriverArgs,
     },
     /// Remove a name, and with its last name the module; or with a digest, the module and all its
     /// names
@@ -121,12 +137,15 @@ Examples:
   node module check guest.wasm
   node module upload words.wasm
   node module add guest.wasm --name word-count
+  node module upload plugin.wasm --invoke count_vowels --name vowels
+  node module upload toml.wasm --driver dprint.wat
   wat2wasm guest.wat --output=- | node module add -
   node module get python-data
   node module get python-data@2 --from complete.proof.zip
   node module configure site --root public/ --env MODE=live --request-time
   node module export word-count copy.wasm
   node module export --metered guest.wasm metered.wasm
+  node module rollback word-count
   node module remove word-count
 
 Exit codes: 0 done, 1 the module is refused, 2 an error.";
@@ -142,19 +161,20 @@ pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Re
         bail!("this command stores nothing, and works on this machine; omit --on");
     }
     match command {
-        ModuleCommand::Add { file, name } => add(&file, name.as_ref(), json, session),
-        ModuleCommand::Upload { file, name } => {
+        ModuleCommand::Add { file, name, call } => add(&file, name.as_ref(), &call, json, session),
+        ModuleCommand::Upload { file, name, call } => {
             let name = name.map_or_else(|| guest::name_of_file(&file), Ok)?;
-            add(&file, Some(&name), json, session)
+            add(&file, Some(&name), &call, json, session)
         }
         ModuleCommand::Get(args) => get::get(&args, json, session),
         ModuleCommand::Profile { module, file, inputs, top } => {
             profile(&module, &file, &inputs, top, json, session)
         }
-        ModuleCommand::Check { file } => check(&file, json, session),
+        ModuleCommand::Check { file, call } => check(&file, &call, json, session),
         ModuleCommand::Configure(args) => handler::configure(&args, json, session),
         ModuleCommand::List => list(json, session),
-        ModuleCommand::Show { module } => show(&module, json, session),
+        ModuleCommand::Show { module } => history::show(&module, json, session),
+        ModuleCommand::Rollback { name, digest } => history::roll_back(name, digest, json, session),
         ModuleCommand::Remove { module } => remove(&module, json, session),
         ModuleCommand::Export { module, file, metered } => {
             let (digest, wasm) = if metered {
@@ -168,69 +188,9 @@ pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Re
     }
 }
 
-fn add(
-    file: &Path,
-    name: Option<&ModuleName>,
-    json: bool,
-    session: &Session,
-) -> anyhow::Result<ExitStatus> {
-    add_read(file, guest::read(file)?, name, json, session)
-}
-
-/// Stores the module that was read from `file`.
-fn add_read(
-    file: &Path,
-    wasm: Vec<u8>,
-    name: Option<&ModuleName>,
-    json: bool,
-    session: &Session,
-) -> anyhow::Result<ExitStatus> {
-    format_of(&wasm).with_context(|| format!("cannot use `{}`", file.display()))?;
-    let added_by = format!("user {}", rustix::process::getuid().as_raw());
-    let api = session.api(ApiPart::NewModules)?;
-    let is_remote = session.remote.is_some();
-    let added = while_compiling(wasm.len(), || match is_remote {
-        true => api.runtime.block_on(remote::add(&api.client, wasm, name.cloned())).map(Ok),
-        false => {
-            Ok(api.call(&StoreModule { wasm: Binary(wasm), name: name.cloned(), added_by })?)
-        }
-    });
-    let added = match added {
-        Ok(Ok(added)) => added,
-        Ok(Err(report)) => return refused(file, &report, json),
-        Err(error) => match refusal(&error) {
-            Some(problem) if problem.code == "not_a_module" => {
-                bail!("cannot use `{}`: {}", file.display(), problem.detail)
-            }
-            Some(ReceivedProblem { code, detail, report })
-                if code == "not_compilable" || report.is_some() =>
-            {
-                let why = format_args!("`{}` is refused [{code}]: {detail}", file.display());
-                print_error("error", &why);
-                return Ok(ExitStatus::No);
-            }
-            _ => return Err(error),
-        },
-    };
-    let digest = added.digest;
-    warn_of_weak_confinement(&added.lacks);
-    if let (Some(name), Some(before)) = (name, added.renamed) {
-        print_error(
-            "note",
-            &format_args!("`{name}` now names this module, and no longer {before}"),
-        );
-    }
-    let shown = name.map_or_else(|| file.to_string_lossy().into_owned(), ToString::to_string);
-    let object = json!({ "digest": digest, "name": name, "bytes": added.bytes, "new": added.new });
-    print_one(json, &object, &format!("{digest}  {shown}"))
-}
-
-/// Returns the refusal of the node, if that is the error.
-fn refusal(error: &anyhow::Error) -> Option<&ReceivedProblem> {
-    match error.downcast_ref() {
-        Some(ApiError::Refused(problem)) => Some(problem),
-        _ => None,
-    }
+/// Returns the name under which the store records the user of a command.
+fn this_user() -> String {
+    format!("user {}", rustix::process::getuid().as_raw())
 }
 
 fn profile(
@@ -256,30 +216,6 @@ fn profile(
     };
     print(shown.as_bytes())?;
     Ok(if profile.outcome.is_done() { ExitStatus::Done } else { ExitStatus::No })
-}
-
-/// Prints all reasons against the module, not only the first.
-fn refused(file: &Path, report: &GateReport, json: bool) -> anyhow::Result<ExitStatus> {
-    if json {
-        print(format!("{}\n", report::json(file, report)).as_bytes())?;
-    }
-    report::print_refusals(file, report);
-    Ok(ExitStatus::No)
-}
-
-fn check(file: &Path, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
-    let config = session.node.config()?;
-    let (reader, bytes) = (guest::reader(session)?, guest::read(file)?);
-    let report = while_showing("checking", || reader.report(&bytes));
-    let report =
-        report.map_err(|error| anyhow::anyhow!("cannot use `{}`: {error}", file.display()))?;
-    let shown = if json {
-        format!("{:#}\n", report::json(file, &report))
-    } else {
-        report::text(file, &report, &config.gate)
-    };
-    print(shown.as_bytes())?;
-    Ok(if report.refusals.is_empty() { ExitStatus::Done } else { ExitStatus::No })
 }
 
 /// Prints all pages, one after another, from the running node or else from the files.
@@ -321,36 +257,6 @@ fn list(json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
 
 fn joined(names: &[ModuleName]) -> String {
     names.iter().map(ModuleName::as_str).collect::<Vec<_>>().join(" ")
-}
-
-fn show(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
-    let config = session.node.config()?;
-    let reader = guest::reader(session)?;
-    let (digest, record, names, wasm) = match session.remote.as_ref() {
-        Some(order) => {
-            let (found, wasm) = remote::fetch(&order.api()?, module.clone())?;
-            (found.digest, found.record(), found.names, wasm)
-        }
-        None => {
-            let stored = reader.stored();
-            let digest = stored.find(module).map_err(|error| guest::not_found(error, stored))?;
-            (digest, stored.record(&digest)?, stored.names_of(&digest)?, stored.read(&digest)?)
-        }
-    };
-    if json {
-        let mut object = object(&digest, &record, &names);
-        report::add_summary(&mut object, &ComponentSummary::of(&wasm));
-        return print_one(true, &object, "");
-    }
-    let added = timestamp(record.added_unix_ms);
-    let report = reader.report(&wasm);
-    let report = report.map_err(|error| anyhow::anyhow!("cannot check {digest}: {error}"))?;
-    let adders = record.adders().map(String::as_str).collect::<Vec<_>>().join(", ");
-    let known = format!("names      {}\nadded      {added}, by {adders}\n", joined(&names));
-    print(
-        (known + &report::text(Path::new(&digest.to_string()), &report, &config.gate)).as_bytes(),
-    )?;
-    Ok(ExitStatus::Done)
 }
 
 fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {

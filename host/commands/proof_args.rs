@@ -7,6 +7,7 @@ use anyhow::ensure;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 
+use crate::driver::{DriverArgs, LibraryRefusal};
 use crate::{guest, print_error};
 use compute_files::inputs::InputFilter;
 use compute_files::job_inputs::JobInputArgs;
@@ -14,7 +15,8 @@ use compute_files::project::GuestDirectory;
 use compute_files::{Spool, TreeFilter};
 use compute_remote::Session;
 use compute_sandbox::OutputSource;
-use compute_verifier::{GivenParts, HeldFiles, JobParts};
+use compute_sandbox::library::NotLinked;
+use compute_verifier::{GivenLibrary, GivenParts, HeldFiles, JobParts};
 
 /// The guest to run on a slice, and its arguments.
 #[derive(Args, Clone, Default)]
@@ -27,7 +29,17 @@ pub struct JobArgs {
     #[arg(skip)]
     pub has_guests_as_paths: bool,
     #[command(flatten)]
+    pub call: DriverArgs,
+    #[command(flatten)]
     pub inputs: JobInputArgs,
+}
+
+impl JobArgs {
+    /// Returns `inputs` for a new run, whose first argument is the invoked function.
+    pub fn invoking(&self, mut inputs: JobInputArgs) -> JobInputArgs {
+        self.call.invoke.iter().for_each(|function| inputs.prepend_arg(function));
+        inputs
+    }
 }
 
 #[derive(Args, Default)]
@@ -74,17 +86,34 @@ impl ProofArgs {
 
     pub fn job_parts(&self, session: &Session) -> anyhow::Result<JobParts> {
         let reader = guest::caching_reader(session)?;
-        let modules = self.job.modules.iter().map(|module| guest::admit(&reader, module));
-        let given = GivenParts {
-            modules: modules.collect::<Result<_, _>>()?,
-            module_names: self.job.modules.iter().map(PathBuf::from).collect(),
+        let JobArgs { modules, call, .. } = &self.job;
+        ensure!(
+            call.driver.is_none() || !modules.is_empty(),
+            "--driver needs a library; name it by --module"
+        );
+        let mut given = GivenParts {
+            function: call.invoke.clone(),
             inputs: self.job_inputs(),
             directories: self.directories.clone(),
             script: self.python.clone(),
             model: self.model.clone(),
             is_for_bill: self.is_for_bill,
             models_of_bill: self.models_of_bill.clone(),
+            ..GivenParts::default()
         };
+        for name in modules {
+            match call.admit(name, &reader).map_err(anyhow::Error::downcast) {
+                Ok(module) => {
+                    given.modules.push(module);
+                    given.module_names.push(name.into());
+                }
+                // Each proof tells which function it has called.
+                Err(Ok(LibraryRefusal { reason: NotLinked::NeedsFunction(_), bytes, .. })) => {
+                    given.libraries.push(GivenLibrary::new(name.into(), bytes, call.order()?));
+                }
+                Err(refusal) => return Err(refusal.map_or_else(|other| other, Into::into)),
+            }
+        }
         JobParts::new(session, reader, given)
     }
 

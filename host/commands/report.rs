@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::{print_error, printable};
 use compute_base::text::short_list;
 use compute_rerun::{Profile, ProfileEntry};
+use compute_sandbox::Rule::UnknownImport;
 use compute_sandbox::{ComponentSummary, GateLimits, GateReport, LIMITS, Limit, Refusal};
 
 /// Number of limits shown: those that the module comes nearest to.
@@ -22,20 +23,42 @@ pub fn text(file: &Path, report: &GateReport, limits: &GateLimits) -> String {
     };
     let mut text = format!("{}: {refused}\n", printable(&file.to_string_lossy()));
     for alike in by_remedy(report) {
-        for refusal in &alike {
-            text.push_str(&format!("  [{}] {refusal}\n", refusal.code()));
+        for line in lines_of(&alike) {
+            text.push_str(&format!("  [{}] {line}\n", alike[0].code()));
         }
-        text.push_str(&format!("    {}\n", alike[0].hint()));
+        text.push_str(&format!("    {}\n", report.remedy(alike[0])));
     }
     for import in &report.missing_imports {
         let warning = format!("the node does not provide `{import}`; a call of it traps");
         text.push_str(&format!("  warning: {}\n", printable(&warning)));
     }
-    let functions = report.functions.iter().map(|function| ("function", function.clone()));
+    // The advice has named the functions of a library.
+    let functions = report.functions.iter().filter(|_| report.refusals.is_empty());
+    let functions = functions.map(|function| ("function", function.clone()));
     for (name, value) in facts(report, limits).into_iter().chain(functions) {
         text.push_str(&format!("{name:<11}{}\n", printable(&value)));
     }
     text
+}
+
+/// Returns a line for each refusal. The unknown imports from one module share theirs.
+fn lines_of(refusals: &[&Refusal]) -> Vec<String> {
+    let mut lines: Vec<(&Refusal, usize)> = Vec::new();
+    for refusal in refusals {
+        let is_alike = |(first, _): &&mut (&Refusal, _)| match (&first.rule, &refusal.rule) {
+            (UnknownImport { module, .. }, UnknownImport { module: other, .. }) => module == other,
+            _ => false,
+        };
+        match lines.iter_mut().find(is_alike) {
+            Some((_, more)) => *more += 1,
+            None => lines.push((refusal, 0)),
+        }
+    }
+    let line = |(first, more): (&Refusal, usize)| match more {
+        0 => first.to_string(),
+        _ => format!("{first}, and {more} more from there"),
+    };
+    lines.into_iter().map(line).collect()
 }
 
 /// Returns the measurements of a module, each with its label.
@@ -136,7 +159,7 @@ pub fn refusal_messages(report: &GateReport) -> impl Iterator<Item = (&'static s
             0 => String::new(),
             count => format!(" ({count} more of this kind)"),
         };
-        (alike[0].code(), format!("{}{others}; {}", alike[0], alike[0].hint()))
+        (alike[0].code(), format!("{}{others}; {}", alike[0], report.remedy(alike[0])))
     })
 }
 

@@ -19,6 +19,7 @@ use self::backtraces::BacktraceScope;
 use self::output::{OutputPrinter, PREVIEW_BYTES_MAX};
 use self::reporter::RunReporter;
 use self::split::SplitArgs;
+use super::driver::DriverArgs;
 use super::guest;
 use super::place::Placed;
 use super::result_files::{ResultFiles, result_places};
@@ -107,9 +108,8 @@ pub struct RunArgs {
     /// input. `node module get quickjs` gets QuickJS first
     #[arg(long, value_name = "SCRIPT", conflicts_with_all = ["module", "workload", "python"])]
     javascript: Option<PathBuf>,
-    /// Call this function of a component; the slice has its arguments as JSON
-    #[arg(long, value_name = "FUNCTION")]
-    invoke: Option<String>,
+    #[command(flatten)]
+    call: DriverArgs,
     #[command(flatten)]
     inputs: JobInputArgs,
     #[command(flatten)]
@@ -153,6 +153,7 @@ Examples:
   node run --javascript count.js --out counted data/
   node run --python count.py --split 64MiB --reduce sum.py trips.csv --out result
   node run --module tool.wasm --invoke shout --out called arguments.json
+  node run webp.wasm --driver malloc.wat photo.webp --out decoded
   node run --module word-count --json notes/ | jq -r .proof
   find logs -name '*.log' -print0 | node run --module word-count --files0-from -
   node run --module ./guest.wasm --asset model=weights.bin --memory 1GiB image.raw
@@ -214,11 +215,14 @@ impl RunArgs {
 
     fn step(&self, session: &Session) -> anyhow::Result<JobStep> {
         let mut inputs = self.inputs.clone();
-        self.invoke.iter().for_each(|function| inputs.prepend_arg(function));
+        self.call.invoke.iter().for_each(|function| inputs.prepend_arg(function));
         Ok(match (&self.python, &self.javascript) {
             (Some(script), _) => self.python_step(script, inputs, session)?,
             (_, Some(script)) => JobStep::of_script(QUICKJS, script, inputs),
-            (None, None) => JobStep::of_module(self.module.clone(), inputs),
+            (None, None) => JobStep {
+                driver: self.call.clone(),
+                ..JobStep::of_module(self.module.clone(), inputs)
+            },
         })
     }
 }
@@ -226,8 +230,12 @@ impl RunArgs {
 pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     args.take_program(session)?;
     ensure!(
-        args.invoke.is_none() || args.module.is_some(),
-        "--invoke needs a component; name it first, or by --module"
+        args.call.invoke.is_none() || args.module.is_some(),
+        "--invoke needs a component or a plugin; name it first, or by --module"
+    );
+    ensure!(
+        args.call.driver.is_none() || args.module.is_some(),
+        "--driver needs a library; name it first, or by --module"
     );
     args.choose_printer()?;
     if let Some(out) = args.out.as_ref().filter(|_| args.inputs.root().is_some()) {
@@ -286,7 +294,7 @@ fn run_slices(
 ) -> anyhow::Result<ExitStatus> {
     ensure!(args.runtime.is_none() || args.python.is_some(), "--runtime needs --python");
     let mut request = BatchRequest { files: slices, ..request(args, &step, session)? };
-    if let Some(function) = &args.invoke {
+    if let Some(function) = &args.call.invoke {
         guest::link(&mut request, session)?;
         guest::check_invocable(&request, function, session)?;
     }
@@ -313,7 +321,7 @@ fn guest(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<Gu
     let Some(module) = &step.module else {
         return Ok(args.workload.clone().map_or(GuestSource::FromFileName, GuestSource::Named));
     };
-    guest::find_anywhere(module, session).map(GuestSource::from)
+    step.driver.find(module, session).map(GuestSource::from)
 }
 
 /// Returns the name of a workload as a value of `--workload`.

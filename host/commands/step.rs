@@ -4,6 +4,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
+use crate::driver::DriverArgs;
 use compute_agents::known::{KnownProgram, PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_files::assets::read_asset;
@@ -16,6 +17,7 @@ use compute_sandbox::OutputSource;
 #[derive(Clone)]
 pub struct JobStep {
     pub module: Option<OsString>,
+    pub driver: DriverArgs,
     pub inputs: JobInputArgs,
     pub script: Option<PathBuf>,
     /// The runtime whose module this is. Its root tree is not among the inputs.
@@ -23,8 +25,8 @@ pub struct JobStep {
 }
 
 impl JobStep {
-    pub const fn of_module(module: Option<OsString>, inputs: JobInputArgs) -> Self {
-        Self { module, inputs, script: None, runtime: None }
+    pub fn of_module(module: Option<OsString>, inputs: JobInputArgs) -> Self {
+        Self { module, driver: DriverArgs::default(), inputs, script: None, runtime: None }
     }
 
     /// Turns a script into an asset of its interpreter.
@@ -47,7 +49,11 @@ impl JobStep {
         runtime.script_args(&output).rev().for_each(|arg| inputs.prepend_arg(arg));
         inputs.add_main(script);
         let module = Some(runtime.module.to_string().into());
-        Self { module, inputs, script: Some(script.to_owned()), runtime: Some(runtime) }
+        Self {
+            script: Some(script.to_owned()),
+            runtime: Some(runtime),
+            ..Self::of_module(module, inputs)
+        }
     }
 
     /// Returns the same step with another source of its output.

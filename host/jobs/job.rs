@@ -40,9 +40,9 @@ use self::asset_file::bytes_of;
 pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, MappedTrees, open_asset};
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
 #[doc(hidden)]
-pub use self::slice::FILE_NAME_BYTES_MAX;
-#[doc(hidden)]
 pub use self::slice::parts::{SlicePart, digest_of_prefix};
+#[doc(hidden)]
+pub use self::slice::{FILE_NAME_BYTES_MAX, RunNames};
 pub use self::slice::{OpenSlice, Slice, SliceError};
 pub use self::workload::{
     ModuleError, USER_NAMES, Workload, WorkloadGuest, is_reference, transcode_streaming,

@@ -51,6 +51,8 @@ pub use self::stored::{
     AddedModule, AddedParts, Listed, ModuleRecord, ModuleView, NameClaim, Page, Quota, StoredError,
     StoredModules, StoredTotals,
 };
+#[doc(hidden)]
+pub use self::stored::{EarlierBuild, NameMove};
 pub use self::tiers::Recompile;
 use self::tiers::Recompiler;
 use crate::job::{Tenant, WorkloadGuest, built_in, is_reference};

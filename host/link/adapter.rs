@@ -3,7 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use compute_lower::{AdapterFunctions, lower_linked};
-use wasm_encoder::{BlockType, ConstExpr, FuncType, GlobalType, ValType};
+use wasm_encoder::{
+    BlockType, ConstExpr, ExportKind, ExportSection, FuncType, GlobalType, ValType,
+};
 use wasmparser::TypeRef;
 use wasmparser::component_types::ResourceId;
 use wasmparser::types::Types;
@@ -313,7 +315,9 @@ impl<'a> WasiAdapter<'a> {
             let address = ConstExpr::i32_const(self.table.start.cast_signed());
             self.output.data.active(0, &address, self.table.bytes);
         }
-        let mut module = self.output.finish(&self.memory.section(), start);
+        let mut exports = ExportSection::new();
+        exports.export("memory", ExportKind::Memory, 0).export("_start", ExportKind::Func, start);
+        let mut module = self.output.finish(&self.memory.section(), &exports);
         if self.linkage == Linkage::Memories {
             let memory_base = self.hooks["memory_base"];
             module =

@@ -81,8 +81,8 @@ impl<E: Into<LinkError>> From<E> for LinkStop {
 
 pub type LinkResult<T> = Result<T, LinkStop>;
 
-/// Quotes text of the component: bounded, on one line, and without control characters.
-fn quoted(text: &str) -> String {
+/// Quotes text of a module: bounded, on one line, and without control characters.
+pub fn quoted(text: &str) -> String {
     const BYTES_MAX: usize = 160;
     let (shown, rest) = text.split_at(text.floor_char_boundary(BYTES_MAX));
     format!("`{}{}`", shown.escape_debug(), if rest.is_empty() { "" } else { "..." })

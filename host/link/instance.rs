@@ -45,6 +45,9 @@ impl<T: Clone> IndexSpaces<T> {
     }
 }
 
+/// The index of an import that is bound after its module is declared.
+pub const UNBOUND: u32 = u32::MAX;
+
 /// Instantiates `module`. Its `imports`, and the exports that are returned, are indices of the
 /// linked module.
 pub fn instantiate<'a: 'b, 'b>(
@@ -53,38 +56,85 @@ pub fn instantiate<'a: 'b, 'b>(
     module: &CoreModule<'a>,
     imports: &[u32],
 ) -> LinkResult<BTreeMap<&'a str, u32>> {
-    let (types, spaces, elements, data) = Default::default();
-    let mut instance = CoreInstance { output, memory, types, spaces, elements, data };
-    for group in &module.type_groups {
-        instance.add_types(group)?;
+    let mut indices = InstanceIndices::declare(output, memory, module, imports)?;
+    indices.define(output, memory, module)?;
+    indices.add_start(output, module);
+    let exports = module.exports.iter();
+    Ok(exports.map(|export| (export.name, indices.at(export.kind, export.index))).collect())
+}
+
+/// Maps each index of a module to one of the linked module.
+#[derive(Default)]
+pub struct InstanceIndices {
+    types: Vec<u32>,
+    spaces: IndexSpaces<u32>,
+    elements: Vec<u32>,
+    data: Vec<u32>,
+}
+
+impl InstanceIndices {
+    /// Adds all that `module` defines, except segments and bodies.
+    pub fn declare(
+        output: &mut LinkedModule<'_>,
+        memory: &mut MemoryLayout,
+        module: &CoreModule<'_>,
+        imports: &[u32],
+    ) -> LinkResult<Self> {
+        let mut indices = Self::default();
+        for (import, index) in module.imports.iter().zip(imports) {
+            indices.spaces.push(kind_of(import.ty), *index);
+        }
+        let mut instance = CoreInstance { output, memory, indices: &mut indices };
+        module.type_groups.iter().try_for_each(|group| instance.add_types(group))?;
+        instance.declare(module)?;
+        Ok(indices)
     }
-    for (import, index) in module.imports.iter().zip(imports) {
-        instance.spaces.push(kind_of(import.ty), *index);
-    }
-    let functions = instance.declare(module)?;
-    for element in &module.elements {
-        instance.add_element(element)?;
-    }
-    for segment in &module.data {
-        instance.add_data(segment)?;
-    }
-    for (function, body) in functions.into_iter().zip(&module.bodies) {
-        let body = instance.copy(body)?;
-        instance.output.define(function, body);
-    }
-    let CoreInstance { output, spaces, .. } = instance;
-    if let Some(start) = module.start {
-        output.start().call(spaces.at(ExternalKind::Func, start));
-    }
-    let all = &spaces.0[0];
-    for naming in &module.function_names {
-        let is_own = naming.index as usize >= all.len() - module.functions.len();
-        if let Some(function) = all.get(naming.index as usize).filter(|_| is_own) {
-            output.function_names.insert(*function, naming.name);
+
+    /// Replaces the indices of the imports.
+    pub fn bind(&mut self, module: &CoreModule<'_>, imports: &[u32]) {
+        let mut spaces = IndexSpaces::default();
+        for (import, index) in module.imports.iter().zip(imports) {
+            spaces.push(kind_of(import.ty), *index);
+        }
+        for (space, imported) in self.spaces.0.iter_mut().zip(spaces.0) {
+            space[..imported.len()].copy_from_slice(&imported);
         }
     }
-    let exports = module.exports.iter();
-    Ok(exports.map(|export| (export.name, spaces.at(export.kind, export.index))).collect())
+
+    /// Adds the segments, the bodies and their names.
+    pub fn define<'a>(
+        &mut self,
+        output: &mut LinkedModule<'a>,
+        memory: &mut MemoryLayout,
+        module: &CoreModule<'a>,
+    ) -> LinkResult<()> {
+        let imported = self.spaces.0[0].len() - module.functions.len();
+        let own = self.spaces.0[0][imported..].to_vec();
+        let mut instance = CoreInstance { output, memory, indices: self };
+        module.elements.iter().try_for_each(|element| instance.add_element(element))?;
+        module.data.iter().try_for_each(|segment| instance.add_data(segment))?;
+        for (function, body) in own.iter().zip(&module.bodies) {
+            let body = instance.copy(body)?;
+            instance.output.define(*function, body);
+        }
+        for naming in &module.function_names {
+            let index = (naming.index as usize).checked_sub(imported);
+            if let Some(function) = index.and_then(|index| own.get(index)) {
+                output.function_names.insert(*function, naming.name);
+            }
+        }
+        Ok(())
+    }
+
+    pub fn add_start(&self, output: &mut LinkedModule<'_>, module: &CoreModule<'_>) {
+        if let Some(start) = module.start {
+            output.start().call(self.at(ExternalKind::Func, start));
+        }
+    }
+
+    pub fn at(&self, kind: ExternalKind, index: u32) -> u32 {
+        self.spaces.at(kind, index)
+    }
 }
 
 const fn kind_of(ty: TypeRef) -> ExternalKind {
@@ -97,14 +147,11 @@ const fn kind_of(ty: TypeRef) -> ExternalKind {
     }
 }
 
-/// Maps each index of a module to one of the linked module.
+/// An instance while it is copied.
 struct CoreInstance<'a, 'b> {
     output: &'b mut LinkedModule<'a>,
     memory: &'b mut MemoryLayout,
-    types: Vec<u32>,
-    spaces: IndexSpaces<u32>,
-    elements: Vec<u32>,
-    data: Vec<u32>,
+    indices: &'b mut InstanceIndices,
 }
 
 impl CoreInstance<'_, '_> {
@@ -112,23 +159,23 @@ impl CoreInstance<'_, '_> {
     fn add_types(&mut self, group: &RecGroup) -> LinkResult<()> {
         if let Some(signature) = plain_signature(group) {
             let signature = self.func_type(signature.clone())?;
-            self.types.push(self.output.type_index(&signature));
+            self.indices.types.push(self.output.type_index(&signature));
             return Ok(());
         }
-        self.types.extend((self.output.next_type()..).take(group.types().len()));
+        self.indices.types.extend((self.output.next_type()..).take(group.types().len()));
         let types = group.types().map(|ty| self.sub_type(ty.clone())).collect::<Result<_, _>>()?;
         self.output.add_types(types);
         Ok(())
     }
 
-    /// Adds all that the module defines, except segments and bodies. Returns its functions.
-    fn declare(&mut self, module: &CoreModule<'_>) -> LinkResult<Vec<u32>> {
-        let declare = |ty: &u32| self.output.declare_by_index(self.types[*ty as usize]);
-        let functions: Vec<u32> = module.functions.iter().map(declare).collect();
-        functions.iter().for_each(|function| self.spaces.push(ExternalKind::Func, *function));
+    fn declare(&mut self, module: &CoreModule<'_>) -> LinkResult<()> {
+        for ty in &module.functions {
+            let function = self.output.declare_by_index(self.indices.types[*ty as usize]);
+            self.indices.spaces.push(ExternalKind::Func, function);
+        }
         for table in &module.tables {
             let ty = self.table_type(table.ty)?;
-            self.spaces.push(ExternalKind::Table, self.output.tables.len());
+            self.indices.spaces.push(ExternalKind::Table, self.output.tables.len());
             match &table.init {
                 TableInit::RefNull => self.output.tables.table(ty),
                 TableInit::Expr(value) => {
@@ -138,18 +185,18 @@ impl CoreInstance<'_, '_> {
             };
         }
         for memory in &module.memories {
-            self.spaces.push(ExternalKind::Memory, self.memory.define(*memory)?);
+            self.indices.spaces.push(ExternalKind::Memory, self.memory.define(*memory)?);
         }
         for tag in &module.tags {
             let ty = self.tag_type(*tag)?;
-            self.spaces.push(ExternalKind::Tag, self.output.tags.len());
+            self.indices.spaces.push(ExternalKind::Tag, self.output.tags.len());
             self.output.tags.tag(ty);
         }
         for global in &module.globals {
             let (ty, value) = (self.global_type(global.ty)?, self.fold(&global.init_expr)?);
-            self.spaces.push(ExternalKind::Global, self.output.global(ty, value));
+            self.indices.spaces.push(ExternalKind::Global, self.output.global(ty, value));
         }
-        Ok(functions)
+        Ok(())
     }
 
     /// Adds an element segment. A start function must not see the segments of a later instance, so
@@ -157,7 +204,7 @@ impl CoreInstance<'_, '_> {
     fn add_element(&mut self, element: &Element<'_>) -> LinkResult<()> {
         let (index, items) =
             (self.output.elements.len(), self.element_items(element.items.clone())?);
-        self.elements.push(index);
+        self.indices.elements.push(index);
         match &element.kind {
             ElementKind::Passive => _ = self.output.elements.passive(items),
             ElementKind::Declared => _ = self.output.elements.declared(items),
@@ -186,7 +233,7 @@ impl CoreInstance<'_, '_> {
         let (index, bytes) = (self.output.data.len(), segment.data.iter().copied());
         let DataKind::Active { memory_index, offset_expr } = &segment.kind else {
             self.output.data.passive(bytes);
-            self.data.push(index);
+            self.indices.data.push(index);
             return Ok(());
         };
         let (memory, offset) = (self.memory_index(*memory_index)?, self.offset(offset_expr)?);
@@ -200,7 +247,7 @@ impl CoreInstance<'_, '_> {
         } else {
             self.output.data.active(memory, &ConstExpr::i32_const(address), bytes);
         }
-        self.data.push(self.output.data.len() - 1);
+        self.indices.data.push(self.output.data.len() - 1);
         Ok(())
     }
 
@@ -250,9 +297,10 @@ impl CoreInstance<'_, '_> {
                 Operator::I32Add | Operator::I64Add => combine(&mut stack, i64::wrapping_add)?,
                 Operator::I32Sub | Operator::I64Sub => combine(&mut stack, i64::wrapping_sub)?,
                 Operator::I32Mul | Operator::I64Mul => combine(&mut stack, i64::wrapping_mul)?,
-                Operator::GlobalGet { global_index } => {
-                    self.output.initial_value(self.spaces.at(ExternalKind::Global, global_index))
-                }
+                Operator::GlobalGet { global_index } => match self.global_index(global_index)? {
+                    UNBOUND => return Err(Error::InvalidConstExpr),
+                    global => self.output.initial_value(global),
+                },
                 Operator::StructNew { .. }
                 | Operator::StructNewDefault { .. }
                 | Operator::ArrayNew { .. }
@@ -298,35 +346,35 @@ impl Reencode for CoreInstance<'_, '_> {
     type Error = Infallible;
 
     fn type_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.types[index as usize])
+        Ok(self.indices.types[index as usize])
     }
 
     fn function_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.spaces.at(ExternalKind::Func, index))
+        Ok(self.indices.at(ExternalKind::Func, index))
     }
 
     fn table_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.spaces.at(ExternalKind::Table, index))
+        Ok(self.indices.at(ExternalKind::Table, index))
     }
 
     fn memory_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.spaces.at(ExternalKind::Memory, index))
+        Ok(self.indices.at(ExternalKind::Memory, index))
     }
 
     fn global_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.spaces.at(ExternalKind::Global, index))
+        Ok(self.indices.at(ExternalKind::Global, index))
     }
 
     fn tag_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.spaces.at(ExternalKind::Tag, index))
+        Ok(self.indices.at(ExternalKind::Tag, index))
     }
 
     fn element_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.elements[index as usize])
+        Ok(self.indices.elements[index as usize])
     }
 
     fn data_index(&mut self, index: u32) -> Result<u32, Error> {
-        Ok(self.data[index as usize])
+        Ok(self.indices.data[index as usize])
     }
 
     fn const_expr(&mut self, expression: wasmparser::ConstExpr<'_>) -> Result<ConstExpr, Error> {

@@ -5,8 +5,10 @@
 //! does that ahead of time, and merges the instances. The *adapter*
 //! (`guest-workloads/rust/wasi-adapter`) implements WASI 0.2 as one more instance.
 //!
-//! Proofs name the linked module. So the output for a component that links must never change, and
-//! `tests/vectors/link-v*.txt` pin it.
+//! A library and its *driver* are merged in the same way.
+//!
+//! Proofs name the linked module. So the output for an input that links must never change, and
+//! `tests/vectors/link-*.txt` pin it.
 
 // Refusals and limits.
 mod error;
@@ -34,6 +36,8 @@ mod adapter;
 mod component;
 // The original import names of a wrapped command.
 mod import_names;
+// Libraries, plugins and fuzz targets, with their drivers.
+pub mod library;
 
 pub use self::adapter::adapter_end;
 pub use self::component::link;

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use wasm_encoder::{
     CodeSection, CompositeInnerType, ConstExpr, DataCountSection, DataSection, ElementSection,
-    Elements, EntityType, ExportKind, ExportSection, FuncType, Function, FunctionSection,
-    GlobalSection, GlobalType, ImportSection, InstructionSink, MemorySection, Module, NameMap,
-    NameSection, StartSection, SubType, TableSection, TagSection, TypeSection,
+    Elements, EntityType, ExportSection, FuncType, Function, FunctionSection, GlobalSection,
+    GlobalType, ImportSection, InstructionSink, MemorySection, Module, NameMap, NameSection,
+    StartSection, SubType, TableSection, TagSection, TypeSection,
 };
 
 /// The value of a constant expression. Expressions are folded, because one may read only imported
@@ -144,8 +144,8 @@ impl LinkedModule<'_> {
         self.start.get_or_insert_with(|| Function::new([])).instructions()
     }
 
-    /// Encodes a command that begins at the function `entry`.
-    pub fn finish(mut self, memories: &MemorySection, entry: u32) -> Vec<u8> {
+    /// Encodes the module.
+    pub fn finish(mut self, memories: &MemorySection, exports: &ExportSection) -> Vec<u8> {
         let start = self.start.take().map(|mut body| {
             body.instructions().end();
             let function_index = self.declare(&FuncType::new([], []));
@@ -166,8 +166,6 @@ impl LinkedModule<'_> {
                 code.function(&body);
             }
         }
-        let mut exports = ExportSection::new();
-        exports.export("memory", ExportKind::Memory, 0).export("_start", ExportKind::Func, entry);
         let (mut names, mut function_names) = (NameSection::new(), NameMap::new());
         self.function_names.iter().for_each(|(index, name)| function_names.append(*index, name));
         names.functions(&function_names);
@@ -179,7 +177,7 @@ impl LinkedModule<'_> {
         if !self.tags.is_empty() {
             module.section(&self.tags);
         }
-        module.section(&globals).section(&exports);
+        module.section(&globals).section(exports);
         if let Some(start) = &start {
             module.section(start);
         }

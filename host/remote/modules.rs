@@ -8,7 +8,7 @@ use compute_interface::negotiate::{BYTES, WASM};
 use compute_interface::operation::Operation;
 use compute_interface::query;
 use compute_jobs::modules::commands::{ListedModule, ModuleListing, ModuleReceipt, ModuleRemoval};
-use compute_jobs::modules::{ModuleKey, ModuleName, ModuleRecord};
+use compute_jobs::modules::{EarlierBuild, ModuleKey, ModuleName, ModuleRecord, NameMove};
 use compute_sandbox::FILE_BYTES_MAX;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -30,6 +30,8 @@ pub struct RemoteModule {
     added_unix_ms: u64,
     added_by: String,
     also_added_by: Vec<String>,
+    #[serde(default)]
+    pub earlier: Vec<EarlierBuild>,
 }
 
 impl RemoteModule {
@@ -68,6 +70,23 @@ impl Operation for RemoveModule {
 
     fn name(&self) -> Option<String> {
         Some(self.module.to_string())
+    }
+}
+
+#[derive(Serialize)]
+pub struct RollBackName {
+    #[serde(skip)]
+    pub name: ModuleName,
+    pub digest: Option<Digest>,
+}
+
+impl Operation for RollBackName {
+    type Answer = NameMove;
+    const METHOD: Method = Method::POST;
+    const PATH: &str = "/v1/modules/{module}/rollback";
+
+    fn name(&self) -> Option<String> {
+        Some(self.name.to_string())
     }
 }
 

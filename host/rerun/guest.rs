@@ -10,6 +10,7 @@ use crate::digest::Digest;
 use crate::job::{Workload, WorkloadGuest};
 use crate::modules::{ProofParts, StoredError, StoredModules};
 use crate::proof::Job;
+use crate::sandbox::library::{LinkOrder, NotLinked};
 use crate::sandbox::{
     CodeTier, CompileEngine, Compiler, GateLimits, GateReport, MeterFor, MeteredModule,
     ModuleFormat, PrepareError, SandboxError, format_of,
@@ -88,6 +89,16 @@ impl GuestReader {
     /// Checks a module in binary or text format against all rules of the gate.
     pub fn report(&self, wasm: &[u8]) -> Result<GateReport, PrepareError> {
         self.compiler.report(&self.gate, wasm)
+    }
+
+    /// Links a library in any format with its driver.
+    #[doc(hidden)]
+    pub fn link(
+        &self,
+        library: &[u8],
+        order: &LinkOrder,
+    ) -> Result<Result<Vec<u8>, NotLinked>, PrepareError> {
+        self.compiler.link(&self.gate, library, order)
     }
 
     /// Admits a module in any format.

@@ -189,9 +189,9 @@ fn run_step(
     let key = (tenant.clone(), id.clone());
     active.identify(&id);
     let pins = core.keep_parts(request, &job);
-    let file_name = request.slice.file_name();
+    let names = request.slice.names().clone();
     let reply = match core.flights.join(&key) {
-        FlightRole::Lead(leader) => PendingReply { core, leader, reply, pins, file_name },
+        FlightRole::Lead(leader) => PendingReply { core, leader, reply, pins, names },
         FlightRole::Follow(follower) => {
             let step = RunStep::JoinedAnother { id, job: job_digest, follower };
             return drop(reply.send(step));

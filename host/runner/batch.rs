@@ -203,7 +203,7 @@ impl BatchError {
         match &*cause {
             ModulesError::Refused(report) if let Some(first) = report.refusals.first() => {
                 let (name, code) = (name.to_owned(), first.code());
-                Self::Refused { name, code, why: format!("{first}; {}", first.hint()) }
+                Self::Refused { name, code, why: report.reason().unwrap_or_default() }
             }
             _ => Self::Module { name: name.to_owned(), cause },
         }

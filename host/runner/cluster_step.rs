@@ -51,7 +51,7 @@ impl ClusterStep {
         let is_counted = count == GasCount::Done;
         let Self { run, leader, known, is_replacement, pins } = self;
         let failed = |error| Some(RunStep::Done(Err(error)));
-        let file_name = run.request.slice.file_name();
+        let names = run.request.slice.names().clone();
         // This node cannot take over the run of a quorum.
         let is_single = run.request.options.policy.placement == Placement::Anywhere;
         let (tenant, id) = leader.key().clone();
@@ -95,7 +95,7 @@ impl ClusterStep {
             bill.require_rerun(&result.proof.claim_digest());
         }
         let (reply, step) = oneshot::channel();
-        let reply = PendingReply { core: core.clone(), leader, reply, pins, file_name };
+        let reply = PendingReply { core: core.clone(), leader, reply, pins, names };
         reply.persist_and_send(result.into(), known, bill);
         let Ok(step) = step.await else { return failed(RunError::Lost) };
         if matches!(step, RunStep::Done(_)) && !is_counted {

@@ -78,9 +78,9 @@ use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
 #[doc(hidden)]
 pub use self::output_cache::OutputCache;
-#[doc(hidden)]
-pub use self::proof_store::RunMark;
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
+#[doc(hidden)]
+pub use self::proof_store::{RunMark, RunNote};
 use self::proof_writer::ProofWriter;
 use self::single_flight::{Follower, SingleFlight};
 #[doc(hidden)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use compute_base::digest::Digest;
 use compute_base::round_robin::RoundRobin;
 use compute_base::storage::StorageError;
-use compute_jobs::job::Tenant;
+use compute_jobs::job::{RunNames, Tenant};
 use compute_market::{Bill, Market, UnsoldResults};
 use compute_proof::{BATCH_MAX, Claim, SliceProof, UnsignedProof};
 use parking_lot::{Mutex, MutexGuard};
@@ -40,7 +40,7 @@ pub struct PendingReply {
     pub reply: oneshot::Sender<RunStep>,
     /// Keep the job's texts from eviction until its proof is stored.
     pub pins: Vec<Arc<Digest>>,
-    pub file_name: Option<Arc<str>>,
+    pub names: RunNames,
 }
 
 impl PendingReply {
@@ -281,7 +281,8 @@ fn finish(finished: Vec<FinishedRun>) {
                 log: &result.log,
             },
             member_proof: result.member_proof.as_deref(),
-            file_name: reply.file_name.as_deref(),
+            file_name: reply.names.file.as_deref(),
+            module_name: reply.names.module.as_deref(),
             author: result.pay.first().map(|pay| &pay.owner),
             is_audited: result.is_audited,
         })

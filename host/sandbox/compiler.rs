@@ -6,6 +6,7 @@
 //! still exploit a fault of the compiler to produce bad code.
 
 mod bounds;
+mod library;
 mod pipe;
 mod work;
 mod child;
@@ -18,6 +19,7 @@ use compute_meter as meter;
 
 pub use self::child::{COMMAND, serve_arguments, serve_one_module};
 use self::children::{Children, Reply};
+pub use self::library::{InvokedFunction, LinkOrder, NotLinked};
 use self::pipe::PrepareGoal;
 use super::engine::{self, CodeTier, CompileEngine, IMAGE_BYTES_ALWAYS};
 use super::error::SandboxError;
@@ -194,6 +196,30 @@ impl Compiler {
         };
         match children.request(PrepareGoal::Binary, limits, bytes, ModuleOrigin::Stranger)? {
             (Reply::Binary(binary), _) => Ok(binary),
+            (Reply::Report(report), _) => Err(PrepareError::Refused(report)),
+            _ => Err(unexpected_reply().into()),
+        }
+    }
+
+    /// Links a library in any format with its driver. The result has not passed the gate yet.
+    ///
+    /// # Errors
+    ///
+    /// The same as [`Compiler::prepare`].
+    #[doc(hidden)]
+    pub fn link(
+        &self,
+        limits: &GateLimits,
+        library: &[u8],
+        order: &LinkOrder,
+    ) -> Result<Result<Vec<u8>, NotLinked>, PrepareError> {
+        let CompilerPlace::Child(children) = &self.0 else {
+            return Ok(order.link(&work::binary_of(library)?));
+        };
+        let (goal, origin) = (PrepareGoal::Binary, ModuleOrigin::Stranger);
+        match children.request_linked(goal, limits, library, Some(order), origin)? {
+            (Reply::Binary(linked), _) => Ok(Ok(linked)),
+            (Reply::NotLinked(reason), _) => Ok(Err(reason)),
             (Reply::Report(report), _) => Err(PrepareError::Refused(report)),
             _ => Err(unexpected_reply().into()),
         }

@@ -179,6 +179,13 @@ pub mod examine {
     pub use compute_world::world::{FileChange, FirstFiles, TooManyChanges};
 }
 
+/// Libraries, and the drivers that are linked with them.
+#[doc(hidden)]
+pub mod library {
+    pub use super::compiler::{InvokedFunction, LinkOrder, NotLinked};
+    pub use compute_world::component::library::{DRIVER_SIGNS, UsualDriver, linked_function};
+}
+
 /// The world of a process, and the output `changes`.
 #[doc(hidden)]
 pub mod process {

@@ -152,7 +152,7 @@ impl SplitHead {
         args: Vec<Vec<u8>>,
         assets: Vec<FormAsset>,
     ) -> Result<SplitOrder, HttpProblem> {
-        if self.map.file_name.is_some() {
+        if self.map.names.file.is_some() {
             let detail = "a job of many parts keeps no `file_name`; leave it out";
             return Err(HttpProblem::malformed(detail));
         }

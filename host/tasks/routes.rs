@@ -37,6 +37,7 @@ use crate::service::SliceService;
         modules::list,
         modules::add,
         modules::show,
+        modules::roll_back,
         modules::remove,
         assets::add,
         assets::find,
@@ -67,6 +68,7 @@ impl SliceService {
         Router::new()
             .at("/v1/modules", get(modules::list).post(modules::add).put(modules::add))
             .at("/v1/modules/{module}", get(modules::show).delete(modules::remove))
+            .at("/v1/modules/{module}/rollback", post(modules::roll_back))
             .at("/v1/assets/{digest}", get(assets::find).put(assets::add))
             .at("/v1/slices", post(slices::run).put(slices::run))
             .at("/v1/slices/{task}", get(tasks::status))

@@ -5,20 +5,20 @@ mod summary;
 mod queues;
 mod position;
 mod operations;
+mod module_filter;
 mod page;
 mod mark;
 
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use compute_base::digest::Digest;
 use compute_base::storage::StorageError;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
-use compute_jobs::job::{Allowance, LimitsChoice, SliceId, Tenant, Workload};
-use compute_jobs::modules::{ModuleKey, ModuleView, NotAName, StoredError};
+use compute_jobs::job::{Allowance, LimitsChoice, SliceId, Tenant};
+use compute_jobs::modules::{NotAName, StoredError};
 use compute_proof::SliceProof;
-use compute_runner::{ProofStore, WorkloadRunner};
+use compute_runner::{ProofStore, RunNote};
 
 pub use self::mark::{CellMark, MarkRun};
 pub use self::operations::{
@@ -143,8 +143,8 @@ impl NodeRuns {
         let runner = self.slices.runner();
         let file_name = runner.store().map(|store| store.file_name(tenant, proof.slice_id()));
         let note = runner.store().map(|store| store.note(tenant, proof.slice_id()));
-        let mark = note.transpose()?.and_then(|note| note.mark);
-        let summary = RunSummary::of_run(runner, proof, log);
+        let RunNote { mark, module, .. } = note.transpose()?.unwrap_or_default();
+        let summary = RunSummary::of_run(runner, proof, log, module);
         Ok(RunSummary {
             mark,
             reason: mark.map(|mark| mark.reason().to_owned()).or(summary.reason),
@@ -205,25 +205,4 @@ pub fn check_limits(
         }
     }
     Ok(())
-}
-
-/// Returns the digest of the module that a person has named in the runs of `tenant`.
-fn module_digest(
-    runner: &WorkloadRunner,
-    tenant: &Tenant,
-    name: &str,
-) -> Result<Digest, RunsError> {
-    if let Some(workload) = Workload::named(name) {
-        return Ok(workload.digest());
-    }
-    match name.parse()? {
-        // The module of a run need not be stored.
-        ModuleKey::Digest(digest) => Ok(digest),
-        // The response must not reveal the private names of other tokens.
-        ModuleKey::Name(name) if name.token().is_some() => Err(NotAName.into()),
-        name => {
-            let stored = runner.modules().store()?;
-            Ok(ModuleView { stored, tenant, is_isolated: false }.find(&name)?)
-        }
-    }
 }

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
 use crate::files::has_extension;
+use crate::library::GivenLibrary;
 use crate::report::fault;
 use crate::root_tree::GivenRoot;
 use compute_agents::known::KnownProgram;
@@ -28,6 +29,7 @@ use compute_proof::{Job, likely_args};
 use compute_remote::Session;
 use compute_rerun::{GuestReader, NamedGuest};
 use compute_runner::batch::StoredAssets as _;
+use compute_sandbox::library::linked_function;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings};
 
@@ -41,6 +43,9 @@ pub struct GivenParts {
     pub modules: Vec<NamedGuest>,
     /// The modules as the command line spells them.
     pub module_names: Vec<PathBuf>,
+    pub libraries: Vec<GivenLibrary>,
+    /// The value of `--invoke`.
+    pub function: Option<String>,
     pub inputs: JobInputArgs,
     /// The directories of `node exec`, in place of a root among the inputs.
     pub directories: Vec<GuestDirectory>,
@@ -94,6 +99,10 @@ impl JobParts {
 
     /// Opens the user's files, and checks that the proof is of the job that the options describe.
     pub(crate) fn compare(&self, evidence: &Evidence) -> Result<(), Verdict> {
+        for library in &self.given.libraries {
+            let mut modules = evidence.jobs.iter().map(|job| &job.proof.job().module);
+            modules.try_for_each(|module| library.link(module, &self.reader)).map_err(fault)?;
+        }
         match evidence.jobs.first().filter(|_| self.given.is_for_bill) {
             Some(first) => self.open_for_bill(evidence, first.proof.job()).map_err(fault)?,
             None => self.compare_options(evidence)?,
@@ -117,10 +126,14 @@ impl JobParts {
         let Some(first) = jobs().next() else { return Ok(()) };
         let other = |why| Err(Verdict::NotComparable(why));
         let given: Vec<Digest> = self.given.modules.iter().map(|guest| guest.digest).collect();
-        if let Some(unused) = given.iter().find(|it| jobs().all(|job| job.module != **it))
-            && let Some(Job { module, .. }) = jobs().find(|job| !given.contains(&job.module))
+        let unused = given.iter().find(|it| jobs().all(|job| job.module != **it));
+        let library =
+            self.given.libraries.iter().find(|it| jobs().all(|job| !it.gives(&job.module)));
+        let library = library.map(|it| format!("no function of `{}` gives it", it.name.display()));
+        if let Some(unused) = unused.map(|it| format!("this is {it}")).or(library)
+            && let Some(Job { module, .. }) = jobs().find(|job| !self.is_given(&job.module))
         {
-            let why = format!("the proof names the module {module}, and this is {unused}");
+            let why = format!("the proof names the module {module}, and {unused}");
             return other(format!("{why}; {COMPARE_WITH_RESULTS}"));
         }
         if first.world.settings().is_process() && self.options(first).has_script() {
@@ -158,6 +171,11 @@ impl JobParts {
         Ok(())
     }
 
+    fn is_given(&self, module: &Digest) -> bool {
+        self.given.modules.iter().any(|guest| guest.digest == *module)
+            || self.given.libraries.iter().any(|library| library.gives(module))
+    }
+
     /// Objects to a program that could ignore its script, model or video, and have a true proof.
     fn unknown_program(&self, claimed: &ClaimedJob) -> Option<Verdict> {
         let job = claimed.proof.job();
@@ -189,10 +207,7 @@ impl JobParts {
     pub(crate) fn is_senders_program(&self, job: &Job) -> bool {
         let is_senders = |digest: &Digest| {
             let is_own = match *digest == job.module {
-                true => {
-                    self.given.modules.iter().any(|guest| guest.digest == *digest)
-                        || self.reader.stored().contains(digest)
-                }
+                true => self.is_given(digest) || self.reader.stored().contains(digest),
                 false => self.given.inputs.root().is_some() || !self.given.directories.is_empty(),
             };
             !is_own && self.packed.contains_key(digest)
@@ -321,11 +336,12 @@ impl JobParts {
         if let Some(sources) = self.root.sources_of(digest) {
             return sources;
         }
-        let GivenParts { modules, module_names, .. } = &self.given;
+        let GivenParts { modules, module_names, libraries, .. } = &self.given;
         let opened = self.opened.lock();
         let assets = opened.iter().map(|(path, asset)| (path, asset.digest()));
         let modules = module_names.iter().zip(modules.iter().map(|guest| guest.digest));
         let paths = assets.chain(modules).filter(|(_, it)| it == digest).map(|(path, _)| path);
+        let paths = paths.chain(libraries.iter().filter(|it| it.gives(digest)).map(|it| &it.name));
         // A module or a model can be named as a stored one.
         paths.filter(|it| it.exists() && self.models.asset_at(it).is_none()).cloned().collect()
     }
@@ -364,11 +380,10 @@ impl JobParts {
         let given = options.joined();
         let may_be_other = given.is_empty() || self.given.is_for_bill;
         let mut candidates = vec![given.clone()];
-        if job.world.settings().is_process() {
-            // The arguments of a process begin with the name of its module.
-            for name in self.given.module_names.iter().filter_map(|path| path.file_name()) {
+        if Digest::of(&given) != job.args {
+            for first in self.first_args(job) {
                 let mut named = options.clone();
-                named.prepend_arg(&name.to_string_lossy());
+                named.prepend_arg(&first);
                 candidates.push(named.joined());
             }
         }
@@ -386,6 +401,20 @@ impl JobParts {
             };
             Verdict::NotComparable(format!("the proof names the arguments {}, and {has}", job.args))
         })
+    }
+
+    /// Returns the arguments that a command may have put before those of its user: the name of a
+    /// process, or that of an invoked function.
+    fn first_args(&self, job: &Job) -> Vec<String> {
+        if job.world.settings().is_process() {
+            let names = self.given.module_names.iter().filter_map(|path| path.file_name());
+            return names.map(|name| name.to_string_lossy().into_owned()).collect();
+        }
+        let linked = || {
+            let module = self.is_given(&job.module).then(|| self.module(&job.module).ok())??;
+            linked_function(&module).map(str::to_owned)
+        };
+        Vec::from_iter(self.given.function.clone().or_else(linked))
     }
 
     /// Returns the world of a job with the user's options. It may differ from the proof's.
@@ -444,6 +473,9 @@ impl JobParts {
     pub(crate) fn module(&self, digest: &Digest) -> Result<Vec<u8>, Verdict> {
         if let Some(given) = self.given.modules.iter().find(|guest| guest.digest == *digest) {
             return Ok(given.wasm().to_vec());
+        }
+        if let Some(linked) = self.given.libraries.iter().find_map(|it| it.module(digest)) {
+            return Ok(linked);
         }
         if let Some(path) = self.packed.get(digest) {
             return read_asset("module", path).map_err(fault);

@@ -9,6 +9,7 @@ from copy import deepcopy
 from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
+from urllib.parse import quote
 
 from .connection import Connection, Params
 from .errors import FalseResponse, NodeError
@@ -129,6 +130,24 @@ class Node:
             raise FalseResponse(f"it names the module {stored!r}, which is not the uploaded one")
         if name:
             self._peer.added[Guest(name)] = stored
+        return stored
+
+    def earlier_builds(self, name: str) -> list[dict[str, Any]]:
+        """Returns the stored builds that had a name before, the latest first.
+
+        Each has the keys `digest`, `added_unix_ms` and `replaced_unix_ms`.
+        """
+        record = self._connection.read("GET", f"/v1/modules/{quote(name, safe='')}")
+        return list(json.loads(record).get("earlier", []))
+
+    def roll_back(self, name: str, to: str | None = None) -> str:
+        """Moves a name to the digest `to`, or to its latest earlier build. Returns the digest."""
+        path = f"/v1/modules/{quote(name, safe='')}/rollback"
+        record = self._connection.read("POST", path, params=[] if to is None else [("digest", to)])
+        stored = str(json.loads(record)["digest"])
+        if to and stored != to.lower():
+            raise FalseResponse(f"it names the module {stored!r}, which is not the requested one")
+        self._peer.added[Guest(name)] = stored
         return stored
 
     def run(

@@ -131,7 +131,7 @@ pub fn run(role: &QueueRole) {
                         .finish(SliceJob {
                             job: copy.clone(),
                             options: RunOptions::default(),
-                            file_name: None,
+                            names: Default::default(),
                         })
                         .expect("the quota has space");
                     report(&format!("task {id} {number}"), role.kill);

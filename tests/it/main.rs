@@ -18,6 +18,7 @@ mod dashboard;
 mod data_dir;
 mod docs;
 mod doctor;
+mod drivers;
 mod exec;
 mod faults;
 mod files;

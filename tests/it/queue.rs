@@ -76,7 +76,7 @@ fn submit_with(
 ) -> Result<TaskId, QueueError> {
     let mut upload = queue.begin(tenant)?;
     slice.chunks(10_000).try_for_each(|piece| upload.write(piece))?;
-    upload.finish(SliceJob { job, options, file_name: None })
+    upload.finish(SliceJob { job, options, names: Default::default() })
 }
 
 fn submit_transcode(queue: &Arc<SliceQueue>, tenant: &Tenant, slice: &[u8]) -> TaskId {

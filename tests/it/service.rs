@@ -9,6 +9,7 @@ mod forgotten;
 mod handlers;
 mod heads;
 mod isolation;
+mod history;
 mod links;
 mod log;
 mod metrics;

@@ -1,6 +1,8 @@
 //! The linker: its pinned output, its refusals and its limits. `tests/it/wasi/components.rs` runs
 //! linked modules.
 
+mod library;
+
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,6 @@
 //! `Reload`: new tokens, prices and certificate for a node that serves.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::tls::{ServerCertificate, Tls};
 use compute_market::Market;
 use serde::{Deserialize, Serialize};
+use tokio::task::block_in_place;
 
 use crate::config::{Config, ConfigFile, TokenEntry, token_hashes};
 use crate::http::TokenRegistry;
@@ -23,6 +25,33 @@ use crate::node::DataDir;
 
 // No owner: a slow reload must not overwrite a later one, or a revocation.
 static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
+
+/// The beginnings of the keys that a reload applies, besides those of tokens.
+const RELOADED: [&str; 2] = ["market.", "serve.tls_"];
+
+/// The settings in the config that only a start applies.
+pub struct StartSettings(BTreeMap<String, toml::Value>);
+
+impl StartSettings {
+    /// A file that cannot be read has no settings. A start or a reload reports it.
+    pub fn read(data_dir: &DataDir) -> Self {
+        let file = ConfigFile::lock(&data_dir.config_file());
+        let mut settings = file.map(|file| file.settings()).unwrap_or_default();
+        settings.retain(|key, _| !RELOADED.iter().any(|start| key.starts_with(start)));
+        Self(settings)
+    }
+
+    /// Returns a warning if the file has other settings now.
+    fn changes(&self, data_dir: &DataDir) -> Option<String> {
+        let (Self(before), Self(now)) = (self, Self::read(data_dir));
+        let keys = before.keys().chain(now.keys()).filter(|key| before.get(*key) != now.get(*key));
+        let keys = Vec::from_iter(BTreeSet::from_iter(keys).iter().map(|key| format!("`{key}`")));
+        let remedy =
+            "a reload applies only tokens, prices and the certificate, so restart the node";
+        (!keys.is_empty())
+            .then(|| format!("the node ignores the change of {}; {remedy}", keys.join(", ")))
+    }
+}
 
 /// Access settings, read from the config.
 pub struct AccessSettings {
@@ -48,6 +77,15 @@ impl Operation for ReloadAccess {
     const PATH: &str = "/v1/local/reload";
 }
 
+/// Asks for a warning about the changes of the config that the running node ignores.
+#[derive(Serialize)]
+pub struct ShowIgnoredChanges {}
+
+impl Operation for ShowIgnoredChanges {
+    type Answer = Option<String>;
+    const PATH: &str = ReloadAccess::PATH;
+}
+
 /// Makes the running node refuse a token. The response is its hash, if the node had it.
 #[derive(Serialize, Deserialize)]
 pub struct RevokeToken {
@@ -64,6 +102,7 @@ impl Operation for RevokeToken {
 /// State for a reload, by SIGHUP or by a command.
 pub struct Reload {
     pub data_dir: DataDir,
+    pub at_start: StartSettings,
     pub addresses: Vec<SocketAddr>,
     pub is_behind_proxy: bool,
     pub exposure: Exposure,
@@ -78,11 +117,15 @@ impl Reload {
         let revoke = async move |Json(RevokeToken { name }): Json<RevokeToken>| {
             Json(authenticator.revoke(|token| token.name.token() == Some(&name)).pop())
         };
+        let this = self.clone();
+        let ignored = async move || Json(block_in_place(|| this.at_start.changes(&this.data_dir)));
         let reload = async move || match self.clone().execute_and_log().await {
             Ok(()) => Ok(Json(self.url())),
             Err(error) => Err(HttpProblem::malformed(format!("{error:#}"))),
         };
-        Router::new().route(ReloadAccess::PATH, post(reload)).route(RevokeToken::PATH, post(revoke))
+        Router::new()
+            .route(ReloadAccess::PATH, post(reload).get(ignored))
+            .route(RevokeToken::PATH, post(revoke))
     }
 
     /// Adds a customer, and returns the secret of its token.
@@ -160,6 +203,7 @@ impl Reload {
         if let (Some(tls), Some(certificate)) = (&self.tls, certificate) {
             tls.replace(certificate);
         }
+        self.at_start.changes(&self.data_dir).inspect(|warning| tracing::warn!("{warning}"));
         Ok(count)
     }
 }

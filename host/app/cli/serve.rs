@@ -35,7 +35,7 @@ use tokio::sync::watch;
 
 use self::log::{Log, LogFormat};
 use self::signals::{SignalEffect, Signals};
-use super::reload::{AccessSettings, Reload};
+use super::reload::{AccessSettings, Reload, StartSettings};
 use super::{ExitStatus, courier_url};
 use crate::config::GuestPriority;
 use crate::http::AppState;
@@ -247,6 +247,7 @@ fn serve_and_log(
         tokio::task::spawn_blocking(move || log::confinement(&modules));
         let reload = Arc::new(Reload {
             data_dir: data_dir.clone(),
+            at_start: StartSettings::read(data_dir),
             addresses: bound,
             is_behind_proxy: args.behind_proxy,
             exposure,

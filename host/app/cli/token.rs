@@ -16,7 +16,7 @@ use compute_interface::table::ListWriter;
 use compute_jobs::job::Tenant;
 use serde_json::json;
 
-use super::reload::{ReloadAccess, RevokeToken};
+use super::reload::{ReloadAccess, RevokeToken, ShowIgnoredChanges};
 use super::{ExitStatus, print, print_error};
 use crate::config::{ConfigFile, TokenEntry, account_name, token_hashes};
 use crate::node::DataDir;
@@ -143,8 +143,27 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
             &format_args!("with the secret in a file, its holder runs `{command}`"),
         );
     }
+    note_shared_modules(name, &entry, data_dir);
     data::warn_of_inheritance(name, data_dir);
     Ok(ExitStatus::Done)
+}
+
+/// Tells that a token that may upload shares its modules with another one.
+fn note_shared_modules(name: &str, entry: &TokenEntry, data_dir: &DataDir) {
+    let uploads = |entry: &TokenEntry| {
+        [Permission::Upload, Permission::Admin].iter().any(|it| entry.permissions.contains(it))
+            && !entry.expires.is_some_and(Expiry::has_passed)
+    };
+    // The token exists already, and without --save it needs no valid config.
+    let Ok(config) = data_dir.read_config() else { return };
+    let other = config.tokens.iter().find(|(other, entry)| *other != name && uploads(entry));
+    if let Some((other, _)) = other.filter(|_| uploads(entry) && !config.serve.isolate_tenants) {
+        let note = format_args!(
+            "`{name}` and `{other}` can list, download and run each other's modules; to prevent \
+            that, set `isolate_tenants = true` below `[serve]` in config.toml, and restart the node"
+        );
+        print_error("note", &note);
+    }
 }
 
 /// Returns the address of the running node, for an invitation.
@@ -255,10 +274,15 @@ fn remove(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
 
 /// Makes the running node read its tokens again, if there is one, and returns its address.
 fn reload(data_dir: &DataDir) -> anyhow::Result<Option<String>> {
-    let url = BlockingClient::running(&data_dir.state())?
-        .map(|node| node.call(&ReloadAccess {}))
-        .transpose();
-    url.context("the config is saved, but the running node still uses its former tokens")
+    let Some(node) = BlockingClient::running(&data_dir.state())? else { return Ok(None) };
+    let url = node.call(&ReloadAccess {});
+    let url =
+        url.context("the config is saved, but the running node still uses its former tokens")?;
+    // A node of an earlier release cannot tell.
+    if let Ok(Some(warning)) = node.call(&ShowIgnoredChanges {}) {
+        print_error("warning", &warning);
+    }
+    Ok(Some(url))
 }
 
 fn object(name: &str, entry: &TokenEntry) -> serde_json::Value {

@@ -1,5 +1,6 @@
 //! `ConfigFile`: changes the tokens in `config.toml`, and leaves all other lines as they are.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::Write as _;
 use std::ops::Range;
@@ -48,6 +49,15 @@ impl ConfigFile {
     fn parse(&self, text: &str) -> anyhow::Result<Config> {
         let path = self.path.display();
         Config::parse(text).map_err(|(line, why)| anyhow!("`{path}`, line {line}: {why}"))
+    }
+
+    /// Returns the values outside `tokens`, by keys such as `serve.listen`.
+    pub fn settings(&self) -> BTreeMap<String, toml::Value> {
+        let tables = self.others.iter().filter_map(|(name, table)| Some((name, table.as_table()?)));
+        let entries = tables.flat_map(|(name, table)| {
+            table.iter().map(move |(key, value)| (format!("{name}.{key}"), value.clone()))
+        });
+        entries.collect()
     }
 
     pub fn token_names(&self) -> impl Iterator<Item = &String> {

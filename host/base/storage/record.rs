@@ -14,7 +14,7 @@ const VERSION: u8 = 1;
 
 /// Latest version. Each has more fields at its end than the one before. [`default_at_end`] reads
 /// them all.
-const VERSION_MAX: u8 = 4;
+const VERSION_MAX: u8 = 5;
 
 const DOMAIN: &str = "compute-host store record v1";
 const CHECKSUM_BYTES: usize = 8;

@@ -36,17 +36,22 @@ impl CompareArgs {
         job.spool_assets(spool)?;
         let steps = self.guests.iter().map(|path| self.step(path, job.clone(), session));
         let steps = steps.collect::<anyhow::Result<Vec<_>>>()?;
+        ensure!(
+            self.call.driver.is_none() || steps.iter().any(|step| step.script.is_none()),
+            "--driver needs a library among the guests"
+        );
         let reader = guest::caching_reader(session)?;
         let mut guests = Vec::new();
         for (path, mut step) in self.guests.iter().zip(steps) {
             let (option, admitted) = admit(path, &step, &reader)?;
             let guest = NamedGuest { name: self.name_of(path), ..admitted };
             let mut options = vec![(option, OsString::from(path))];
-            if let (Some(function), None) = (&self.invoke, &step.script) {
+            if let (Some(function), None) = (&self.call.invoke, &step.script) {
                 guest::check_has_functions(guest.wasm(), &guest.name, function)?;
                 step.inputs.prepend_arg(function);
                 options.push(("--invoke", function.into()));
             }
+            options.extend(step.driver.driver.clone().map(|driver| ("--driver", driver)));
             if let (Some(name), Some(_)) = (&self.runtime, &step.runtime) {
                 options.push(("--runtime", name.to_string().into()));
             }
@@ -87,7 +92,9 @@ impl CompareArgs {
                 }
             }
             Some(ProgramLanguage::JavaScript) => JobStep::of_script(QUICKJS, path, job),
-            _ => JobStep::of_module(Some(path.into()), job),
+            _ => {
+                JobStep { driver: self.call.clone(), ..JobStep::of_module(Some(path.into()), job) }
+            }
         })
     }
 
@@ -114,7 +121,7 @@ fn admit(
         return Ok(("--workload", reader.guest_of_workload(&workload)?));
     }
     let language = ProgramLanguage::of(path).unwrap_or(ProgramLanguage::WebAssembly);
-    Ok((language.option(), guest::admit(reader, module)?))
+    Ok((language.option(), step.driver.admit(module, reader)?))
 }
 
 /// Returns the settings and the timeout of a guest.

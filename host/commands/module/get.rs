@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use super::add_read;
+use super::add::add_read;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, print_error, runtime};
 use compute_agents::known::{FetchedProgram, KnownProgram};

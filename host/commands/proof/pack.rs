@@ -79,7 +79,12 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let new_files = NewFiles::new(session.made_files(), read, "name another file by --out");
     let disclosure = Disclosure {
         noun: "pack",
-        named: args.paths.clone(),
+        named: args
+            .paths
+            .iter()
+            .cloned()
+            .chain(args.proof.job.call.file().map(Into::into))
+            .collect(),
         has_chosen_environment: with_environment.is_some(),
         has_chosen_hidden: args.proof.filter.hidden,
         is_from_pack: false,

@@ -66,7 +66,8 @@ impl RunArgs {
     fn names_select_workloads(&self) -> bool {
         let needs_program = self.split.is_given()
             || self.lists.is_given()
-            || self.invoke.is_some()
+            || self.call.invoke.is_some()
+            || self.call.driver.is_some()
             || self.runtime.is_some()
             || self.id.is_some() && self.paths.len() > 1;
         let selects = |path: &PathBuf| Workload::of_file(path).is_some();

@@ -222,7 +222,7 @@ fn linked_request(
 
 fn map_request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<BatchRequest> {
     let mut request = linked_request(args, step, session)?;
-    if let Some(function) = &args.invoke {
+    if let Some(function) = &args.call.invoke {
         guest::check_invocable(&request, function, session)?;
     }
     // A remote allows no more than its own limit, and built-in workloads have enough.

@@ -22,7 +22,12 @@ pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let mut guests = guests(&args.job, &args.file, &guest::reader(session)?)?;
     let (Some(guest), true) = (guests.pop(), guests.is_empty()) else { bail!("give one --module") };
     let mut spool = Spool::default();
-    let inputs = guest::job_inputs(&args.job.inputs, &args.file, &config, &mut spool)?;
+    let inputs = guest::job_inputs(
+        &args.job.invoking(args.job.inputs.clone()),
+        &args.file,
+        &config,
+        &mut spool,
+    )?;
     let verifier = guest::verifier(session);
     let sides: Vec<DiffSide> = args
         .engines

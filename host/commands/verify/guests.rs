@@ -65,8 +65,12 @@ pub fn compare(
     let guests = guests(job, name, &guest::caching_reader(session)?)?;
     let verifier = &guest::verifier(session).on_all_cores();
     let config = session.node.config()?;
-    let inputs =
-        guest::job_inputs(&args.proof.job_inputs(), slice, &config, &mut Spool::default())?;
+    let inputs = guest::job_inputs(
+        &job.invoking(args.proof.job_inputs()),
+        slice,
+        &config,
+        &mut Spool::default(),
+    )?;
     let engines = args.engines.as_ref().map_or(&EngineKind::ALL[..], |given| &given.own);
     let jobs = args.jobs as usize;
     let waves = if jobs > 1 { 2 } else { 1 };
@@ -196,11 +200,12 @@ pub fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Resul
         let name = Path::new(module).file_name();
         let namesakes = modules.iter().filter(|it| Path::new(it).file_name() == name).count();
         let name = name.filter(|_| namesakes == 1 || !job.has_guests_as_paths).unwrap_or(module);
-        Ok(NamedGuest::of_module(name.to_string_lossy(), guest::admit(reader, module)?.module))
+        Ok(NamedGuest::of_module(name.to_string_lossy(), job.call.admit(module, reader)?.module))
     };
     if !modules.is_empty() {
         return modules.iter().map(given).collect();
     }
+    ensure!(job.call.driver.is_none(), "--driver needs a library; name it by --module");
     let workload = Workload::of_file(file).with_context(|| {
         format!("cannot tell the workload of `{}` from its name; give a --module", file.display())
     })?;

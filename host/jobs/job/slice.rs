@@ -60,11 +60,27 @@ impl SliceError {
     }
 }
 
+/// The names by which people find a run. They are stored beside the proof, and are no part of the
+/// job.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RunNames {
+    pub file: Option<Arc<str>>,
+    /// The name by which the module was called.
+    pub module: Option<Arc<str>>,
+}
+
+impl RunNames {
+    pub fn new(file: Option<&str>, module: Option<&str>) -> Self {
+        let file = file.map(|name| &name[..name.floor_char_boundary(FILE_NAME_BYTES_MAX)]);
+        Self { file: file.map(Arc::from), module: module.map(Arc::from) }
+    }
+}
+
 /// A handle to some input.
 #[derive(Clone)]
 pub struct Slice {
     source: ByteSource,
-    file_name: Option<Arc<str>>,
+    names: RunNames,
 }
 
 #[derive(Clone)]
@@ -76,19 +92,17 @@ enum ByteSource {
 
 impl Slice {
     const fn unnamed(source: ByteSource) -> Self {
-        Self { source, file_name: None }
-    }
-
-    /// Sets the name that is stored beside the proof. It is no part of the job.
-    #[doc(hidden)]
-    pub fn with_file_name(self, name: Option<&str>) -> Self {
-        let name = name.map(|name| &name[..name.floor_char_boundary(FILE_NAME_BYTES_MAX)]);
-        Self { file_name: name.map(Arc::from), ..self }
+        Self { source, names: RunNames { file: None, module: None } }
     }
 
     #[doc(hidden)]
-    pub fn file_name(&self) -> Option<Arc<str>> {
-        self.file_name.clone()
+    pub fn with_names(self, names: RunNames) -> Self {
+        Self { names, ..self }
+    }
+
+    #[doc(hidden)]
+    pub const fn names(&self) -> &RunNames {
+        &self.names
     }
 
     pub fn from_bytes(bytes: impl Into<Arc<[u8]>>) -> Self {

@@ -26,8 +26,8 @@ use utoipa::IntoParams;
 pub use self::aliases::{LISTED_MAX, ModuleAnswer, ModuleRequest, execute, list};
 use super::names::{ModuleKey, ModuleName};
 use super::{
-    AddedModule, Listed, ModuleRecord, Modules, ModulesError, NameClaim, Page, StoredError,
-    StoredModules, of_module,
+    AddedModule, Listed, ModuleRecord, Modules, ModulesError, NameClaim, NameMove, Page,
+    StoredError, StoredModules, of_module,
 };
 
 /// Modules in one response: each may have a thousand adders, and a response has a bounded length.
@@ -121,6 +121,22 @@ impl RemoveStoredModule {
     }
 }
 
+/// Moves a name back to a stored module.
+#[derive(Serialize, Deserialize)]
+#[doc(hidden)]
+pub struct RollBackStoredName {
+    pub name: ModuleName,
+    pub digest: Option<Digest>,
+    pub by: String,
+}
+
+impl Operation for RollBackStoredName {
+    type Answer = NameMove;
+    const METHOD: Method = Method::POST;
+    const FIELDS: FieldLocation = FieldLocation::Body;
+    const PATH: &str = "/v1/local/modules/rollback";
+}
+
 /// Lists a page of the stored modules, including damaged ones, in the order of their digests.
 #[derive(Serialize, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -163,7 +179,28 @@ impl ListStoredModules {
 }
 
 pub fn owner_routes(modules: Arc<Modules>) -> Router {
-    Router::new().at(StoreModule::PATH, post(store).delete(remove).get(page)).with_state(modules)
+    Router::new()
+        .at(StoreModule::PATH, post(store).delete(remove).get(page))
+        .at(RollBackStoredName::PATH, post(roll_back))
+        .with_state(modules)
+}
+
+async fn roll_back(
+    State(modules): State<Arc<Modules>>,
+    Json(RollBackStoredName { name, digest, by }): Json<RollBackStoredName>,
+) -> Result<Json<NameMove>, HttpProblem> {
+    let claim = NameClaim { name: &name, takes_over: true };
+    let moved = block_in_place(|| modules.store()?.roll_back(claim, digest, &by, system_clock()))?;
+    moved.map(Json).ok_or_else(|| no_earlier_build(&name))
+}
+
+#[doc(hidden)]
+pub fn no_earlier_build(name: &ModuleName) -> HttpProblem {
+    let detail = format!(
+        "there is no such earlier build of `{name}`; name the digest of a stored module that the \
+        name's owner has added, or upload the build again"
+    );
+    HttpProblem::new(404, "no_such_module", detail)
 }
 
 async fn store(

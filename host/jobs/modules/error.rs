@@ -28,12 +28,12 @@ pub enum ModulesError {
 /// Describes a refused module in one line: the first broken rule, the remedy, and the number of
 /// further broken rules.
 fn summary(report: &GateReport) -> String {
-    let Some(first) = report.refusals.first() else { return String::new() };
+    let Some(reason) = report.reason() else { return String::new() };
     let more = match report.refusals.len() - 1 {
         0 => String::new(),
         more => format!("; {more} more rules are broken"),
     };
-    format!("{first}; {}{more}", first.hint())
+    reason + &more
 }
 
 impl From<PrepareError> for ModulesError {

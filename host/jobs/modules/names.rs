@@ -6,7 +6,7 @@ use std::str::FromStr;
 use compute_base::digest::Digest;
 use compute_base::text::{NAME_BYTES_MAX, is_name, name_type, serde_as_text};
 
-use crate::job::Tenant;
+use crate::job::{Tenant, built_in};
 
 /// Name of a module, by the rule of [`is_name`]. A digest is not a valid name. `NAME@TOKEN` is
 /// a private name, which that token uses as `NAME`.
@@ -65,6 +65,18 @@ pub enum ModuleKey {
 }
 
 serde_as_text!(ModuleKey);
+
+impl ModuleKey {
+    /// Returns the name that a run keeps if this key has led to `module`. The runs of a built-in
+    /// workload have its released name instead.
+    #[doc(hidden)]
+    pub fn name_in_runs(&self, module: &Digest) -> Option<&str> {
+        match self {
+            Self::Name(name) if built_in(module).is_none() => Some(name.bare()),
+            _ => None,
+        }
+    }
+}
 
 impl FromStr for ModuleKey {
     type Err = NotAName;

@@ -1,5 +1,5 @@
 //! Stored modules as files: `DIGEST.wasm`, its record `DIGEST.json`, and `names/NAME` with the
-//! digest and the owner of the name.
+//! digest, the owner and the history of the name.
 //!
 //! A module exists when its record exists. The record is written last and removed first. So a crash
 //! in between leaves a file that nothing refers to, and the next scan removes it.
@@ -13,6 +13,7 @@ mod files;
 mod earlier;
 mod index;
 mod scan;
+mod history;
 mod list;
 mod view;
 
@@ -28,6 +29,8 @@ use parking_lot::{Mutex, MutexGuard};
 use self::earlier::EarlierWorkloads;
 pub use self::error::StoredError;
 use self::files::{delete, read_up_to, sync, write_whole};
+#[doc(hidden)]
+pub use self::history::{EarlierBuild, NameMove};
 use self::index::ModuleIndex;
 pub use self::list::{Listed, Page};
 use self::record::{ADDERS_MAX, NameRecord, RECORD_BYTES_MAX};
@@ -166,7 +169,7 @@ impl StoredModules {
             index.insert(*digest, bytes, Some(merged), (!has_share).then_some(&by));
             let renamed = match claim {
                 Some(NameClaim { name, .. }) => {
-                    self.assign_name(index, name, digest, &record.added_by)?
+                    self.assign_name(index, name, digest, &record.added_by, record.added_unix_ms)?
                 }
                 None => None,
             };
@@ -180,27 +183,6 @@ impl StoredModules {
     /// Checks whether `by` may currently give this name to a module.
     pub fn check_name(&self, claim: NameClaim<'_>, by: &str) -> Result<(), StoredError> {
         self.change(|index| check_name(index, claim, &tenant_of(by)))
-    }
-
-    /// Returns the module to which the name referred before, if that was another one.
-    fn assign_name(
-        &self,
-        index: &mut ModuleIndex,
-        name: &ModuleName,
-        digest: &Digest,
-        by: &str,
-    ) -> Result<Option<Digest>, StoredError> {
-        let former = index.named(name).cloned();
-        if former
-            .as_ref()
-            .is_none_or(|former| former.digest != *digest || former.by != tenant_of(by))
-        {
-            write_whole(&self.name_path(name), NameRecord::text(digest, by).as_bytes())?;
-            sync(&self.directory.join("names"))?;
-            index
-                .insert_name(name.clone(), NameRecord { digest: *digest, by: Some(by.to_owned()) });
-        }
-        Ok(former.map(|former| former.digest).filter(|former| former != digest))
     }
 
     fn write_record(&self, digest: &Digest, record: &ModuleRecord) -> Result<(), StoredError> {
@@ -287,7 +269,7 @@ impl StoredModules {
     }
 
     fn named(&self, name: &ModuleName) -> Result<Option<NameRecord>, StoredError> {
-        Ok(read_up_to(&self.name_path(name), RECORD_BYTES_MAX)?.and_then(NameRecord::parse))
+        Ok(read_up_to(&self.name_path(name), NameRecord::BYTES_MAX)?.and_then(NameRecord::parse))
     }
 
     /// Removes a name, or with a digest a module and all its names, of any adder. An adder is

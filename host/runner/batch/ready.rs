@@ -8,9 +8,10 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_jobs::job::{
-    Allowance, Asset, JobSpec, PolicyChoice, Reuse, RunOptions, RunRequest, RunSettings, Slice,
-    SliceError, SliceId, USER_NAMES, Workload, open_asset,
+    Allowance, Asset, JobSpec, PolicyChoice, Reuse, RunNames, RunOptions, RunRequest, RunSettings,
+    Slice, SliceError, SliceId, USER_NAMES, Workload, open_asset,
 };
+use compute_jobs::modules::ModuleKey;
 use compute_sandbox::WorldSettings;
 
 use super::{AssetSource, BatchError, BatchFile, BatchRequest, Failure, StoredAssets};
@@ -59,6 +60,11 @@ impl BatchRequest {
             timeout: Some(Duration::from_millis(timeout_ms)),
             ..options
         };
+        let key = self.guest_name.parse::<ModuleKey>().ok();
+        let module_name = match (&key, &workload) {
+            (Some(key), Some(Workload::Stored(digest))) => key.name_in_runs(digest),
+            _ => None,
+        };
         let slices = self.files.into_iter().map(|file| {
             let BatchFile { path, copy, known_output, parts, input_name } = file;
             let name = path.into_path();
@@ -74,7 +80,7 @@ impl BatchRequest {
                     })
                     .map_err(|error| slice_failure(&name, &error.into()))?;
                 let file_name = name.file_name().map(|name| name.to_string_lossy());
-                let slice = slice.with_file_name(file_name.as_deref());
+                let slice = slice.with_names(RunNames::new(file_name.as_deref(), module_name));
                 let workload = workload.clone().or_else(|| Workload::of_file(&name));
                 let workload = workload.ok_or_else(|| unknown_workload(&name))?;
                 let mut job = JobSpec { workload, settings: settings.clone() }.completed();

@@ -11,6 +11,8 @@ pub struct RunNote {
     /// The owner of the member that ran it.
     pub author: Option<OwnerName>,
     pub is_audited: bool,
+    /// The name by which its module was called.
+    pub module: Option<String>,
 }
 
 /// The reason why a run is no success, whatever its outcome.

@@ -15,6 +15,7 @@ pub struct NewRecord<'a> {
     pub new: NewProof<'a>,
     pub member_proof: Option<&'a SliceProof>,
     pub file_name: Option<&'a str>,
+    pub module_name: Option<&'a str>,
     pub author: Option<&'a OwnerName>,
     pub is_audited: bool,
 }
@@ -25,6 +26,7 @@ impl<'a, P: Into<NewProof<'a>>> From<P> for NewRecord<'a> {
             new: new.into(),
             member_proof: None,
             file_name: None,
+            module_name: None,
             author: None,
             is_audited: false,
         }

@@ -96,9 +96,10 @@ pub fn insert(records: &mut ProofChanges, record: &NewRecord<'_>) -> io::Result<
     if let Some(file_name) = record.file_name {
         records.insert(&numbered_key(FILE_NAME, sequence), file_name.as_bytes())?;
     }
-    if let NewRecord { author: Some(author), is_audited, .. } = *record {
-        let note = RunNote { mark: None, author: Some(author.clone()), is_audited };
-        insert_note(records, sequence, &note)?;
+    let NewRecord { author, is_audited, module_name, .. } = *record;
+    if author.is_some() || module_name.is_some() {
+        let (author, module) = (author.cloned(), module_name.map(str::to_owned));
+        insert_note(records, sequence, &RunNote { mark: None, author, is_audited, module })?;
     }
     insert_log(records, sequence, &stored_part(proof.outcome(), log))?;
     records.insert(&numbered_key(NAME, sequence), &name)

@@ -47,6 +47,20 @@ pub fn bounds(format: ModuleFormat, bytes: &[u8], limits: &GateLimits) -> Bounds
     }
 }
 
+/// Adds the share of a driver to the bounds of its library.
+pub fn with_driver(
+    of_library: Bounds,
+    format: ModuleFormat,
+    driver: &[u8],
+    limits: &GateLimits,
+) -> Bounds {
+    let of_driver = bounds(format, driver, limits);
+    Bounds {
+        cpu_seconds: of_library.cpu_seconds + of_driver.cpu_seconds - CPU_SECONDS,
+        memory_bytes: of_library.memory_bytes + of_driver.memory_bytes - MEMORY_BYTES,
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

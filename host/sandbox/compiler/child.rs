@@ -3,7 +3,7 @@
 
 use std::io;
 
-use super::pipe::{self, CompileRequest};
+use super::pipe;
 use super::work::respond;
 use crate::engine::{CodeTier, CompileEngine};
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
@@ -50,6 +50,6 @@ pub fn serve_one_module(bounds: Bounds, threads: usize, tier: CodeTier) -> io::R
     }
     let confinement = process.confine()?;
     Hello { rules, confinement }.write(&mut output)?;
-    let CompileRequest { goal, limits, bytes } = pipe::read_request(&mut input)?;
-    respond(&engine, goal, &limits, &bytes, |frame| pipe::write_frame(&mut output, &frame))
+    let request = pipe::read_request(&mut input)?;
+    respond(&engine, &request, |frame| pipe::write_frame(&mut output, &frame))
 }

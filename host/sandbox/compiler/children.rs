@@ -9,8 +9,9 @@ use std::sync::OnceLock;
 
 use rustix::process::Signal;
 
-use super::bounds::bounds;
+use super::bounds::{bounds, with_driver};
 use super::child::{BASELINE, COMMAND, THREADS};
+use super::library::{LinkOrder, NotLinked};
 use super::pipe::{self, ChildFrame, CompileStage, PrepareGoal};
 use super::{CODE_BYTES_MAX, ModuleOrigin, PrepareError};
 use crate::digest::Digest;
@@ -41,6 +42,7 @@ pub enum Reply {
     Code(Vec<u8>),
     Metered(Vec<u8>),
     Report(Box<GateReport>),
+    NotLinked(NotLinked),
 }
 
 /// The reason why a child sent no reply.
@@ -119,18 +121,37 @@ impl Children {
         bytes: &[u8],
         origin: ModuleOrigin,
     ) -> Result<(Reply, Option<Vec<u8>>), PrepareError> {
+        self.request_linked(goal, limits, bytes, None, origin)
+    }
+
+    /// Does the same for a library, if there is an `order`.
+    pub fn request_linked(
+        &self,
+        goal: PrepareGoal,
+        limits: &GateLimits,
+        bytes: &[u8],
+        order: Option<&LinkOrder>,
+        origin: ModuleOrigin,
+    ) -> Result<(Reply, Option<Vec<u8>>), PrepareError> {
         let format = format_of(bytes)?;
         if format != ModuleFormat::Text && bytes.len() as u64 > limits.file_bytes() {
             // The gate would refuse it for the same reason, without reading more of it.
             return Ok((Reply::Report(Box::new(GateReport::of(bytes, limits))), None));
         }
         let mut bounds = bounds(format, bytes, limits);
+        if let Some(driver) = order.and_then(|order| order.driver.as_deref()) {
+            bounds = with_driver(bounds, format_of(driver)?, driver, limits);
+        }
         if origin == ModuleOrigin::Program {
             bounds.cpu_seconds = u64::MAX;
         }
         let mut messages = ChildMessages::default();
-        let exchange =
-            |input, output| self.exchange(input, output, goal, limits, bytes, &mut messages);
+        let exchange = |mut input: ChildStdin, mut output| {
+            self.read_hello(&mut output)?;
+            pipe::write_request(&mut input, goal, limits, bytes, order)?;
+            drop(input);
+            Self::read_reply(output, goal, limits, bytes, &mut messages)
+        };
         let child = self.start(bounds).map_err(SandboxError::from)?;
         let (reply, exit) = worker::supervise(child, IDLE_MAX, exchange)
             .map_err(|error| SandboxError::from(CompilerError::Supervise(error)))?;
@@ -151,19 +172,14 @@ impl Children {
         Ok(())
     }
 
-    /// Sends the child its module, and reads messages until the reply.
-    fn exchange(
-        &self,
-        mut input: ChildStdin,
+    /// Reads the messages of a child until its reply.
+    fn read_reply(
         mut output: ChildStdout,
         goal: PrepareGoal,
         limits: &GateLimits,
         bytes: &[u8],
         messages: &mut ChildMessages,
     ) -> Result<Reply, ChildFailure> {
-        self.read_hello(&mut output)?;
-        pipe::write_request(&mut input, goal, limits, bytes)?;
-        drop(input);
         for _ in 0..pipe::FRAMES_MAX {
             match pipe::read_frame(&mut output, CODE_BYTES_MAX)? {
                 ChildFrame::Stage(stage) => messages.stage = Some(stage),
@@ -191,6 +207,7 @@ impl Children {
                 {
                     return Ok(Reply::Metered(metered));
                 }
+                ChildFrame::NotLinked(reason) => return Ok(Reply::NotLinked(reason)),
                 ChildFrame::NotText(message) => return Err(ChildFailure::NotText(message)),
                 ChildFrame::NotCompilable(message) => {
                     return Err(ChildFailure::NotCompilable(message));

@@ -3,6 +3,7 @@
 
 use std::io::{self, Read, Write};
 
+use super::library::{LinkOrder, NotLinked};
 use crate::worker::frame;
 use compute_world::format::TEXT_BYTES_MAX;
 use compute_world::gate::{
@@ -30,6 +31,8 @@ pub struct CompileRequest {
     pub limits: GateLimits,
     /// A module in text or binary format.
     pub bytes: Vec<u8>,
+    /// Present if the module is a library, which is to be linked first.
+    pub order: Option<LinkOrder>,
 }
 
 /// The stage of a compiler. If the process dies, its last stage shows the reason.
@@ -59,6 +62,7 @@ pub enum ChildFrame {
     NotText(String),
     /// The compiler rejects the module.
     NotCompilable(String),
+    NotLinked(NotLinked),
 }
 
 /// Maximum frames in one response; more are a protocol error.
@@ -78,16 +82,24 @@ fn source_bytes_max() -> u64 {
 
 /// Tag of the module's bytes in a request. The tag of the frame before it is the [`PrepareGoal`].
 const SOURCE: u8 = 4;
+/// Tags of the two frames of a [`LinkOrder`], which precede the module. An empty driver is none.
+const FUNCTION: u8 = 6;
+const DRIVER: u8 = 7;
 
 pub fn write_request(
     to: &mut impl Write,
     goal: PrepareGoal,
     limits: &GateLimits,
     bytes: &[u8],
+    order: Option<&LinkOrder>,
 ) -> io::Result<()> {
     let values: Vec<u8> =
         LIMITS.iter().flat_map(|limit| limits.of(limit.name).to_le_bytes()).collect();
     frame::write(to, goal as u8, &values)?;
+    if let Some(LinkOrder { driver, function }) = order {
+        frame::write_json(to, FUNCTION, function)?;
+        frame::write(to, DRIVER, driver.as_deref().unwrap_or_default())?;
+    }
     frame::write(to, SOURCE, bytes)
 }
 
@@ -109,8 +121,19 @@ pub fn read_request(from: &mut impl Read) -> io::Result<CompileRequest> {
     for (limit, value) in LIMITS.iter().zip(values) {
         limits = limits.with(limit.name, u64::from_le_bytes(*value));
     }
-    let (_, bytes) = frame::read(from, |tag| (tag == SOURCE).then(source_bytes_max))?;
-    Ok(CompileRequest { goal, limits, bytes })
+    let mut order: Option<LinkOrder> = None;
+    loop {
+        match frame::read(from, |_| Some(source_bytes_max()))? {
+            (SOURCE, bytes) => return Ok(CompileRequest { goal, limits, bytes, order }),
+            (FUNCTION, json) => {
+                order.get_or_insert_default().function = serde_json::from_slice(&json)?
+            }
+            (DRIVER, bytes) => {
+                order.get_or_insert_default().driver = Some(bytes).filter(|it| !it.is_empty());
+            }
+            _ => return Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
 }
 
 pub fn write_frame(to: &mut impl Write, frame: &ChildFrame) -> io::Result<()> {
@@ -124,6 +147,7 @@ pub fn write_frame(to: &mut impl Write, frame: &ChildFrame) -> io::Result<()> {
         ChildFrame::NotCompilable(message) => frame::write(to, 6, message.as_bytes()),
         ChildFrame::Metered(metered) => frame::write(to, 7, metered),
         ChildFrame::Longest(longest) => frame::write_json(to, 8, longest),
+        ChildFrame::NotLinked(reason) => frame::write_json(to, 9, reason),
     }
 }
 
@@ -133,7 +157,7 @@ pub fn read_frame(from: &mut impl Read, code_bytes_max: u64) -> io::Result<Child
         1 => Some(source_bytes_max()),
         2 | 3 => Some(REPORT_BYTES_MAX),
         4 => Some(code_bytes_max),
-        5 | 6 | 8 => Some(MESSAGE_BYTES_MAX),
+        5 | 6 | 8 | 9 => Some(MESSAGE_BYTES_MAX),
         7 => Some(METERED_BYTES_MAX),
         _ => None,
     };
@@ -154,6 +178,7 @@ pub fn read_frame(from: &mut impl Read, code_bytes_max: u64) -> io::Result<Child
         5 => ChildFrame::NotText(message()),
         6 => ChildFrame::NotCompilable(message()),
         7 => ChildFrame::Metered(bytes),
-        _ => ChildFrame::Longest(serde_json::from_slice(&bytes)?),
+        8 => ChildFrame::Longest(serde_json::from_slice(&bytes)?),
+        _ => ChildFrame::NotLinked(serde_json::from_slice(&bytes)?),
     })
 }

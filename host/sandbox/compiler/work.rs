@@ -4,29 +4,25 @@
 use std::borrow::Cow;
 use std::io;
 
-use super::pipe::{ChildFrame, CompileStage, PrepareGoal};
+use super::pipe::{ChildFrame, CompileRequest, CompileStage, PrepareGoal};
 use super::{PrepareError, code_bytes_max};
 use crate::engine::CompileEngine;
 use crate::error::SandboxError;
 use crate::text::to_binary;
 use compute_meter as meter;
 use compute_world::format::{ModuleFormat, NotAModule, format_of};
-use compute_world::gate::{
-    Admitted, GateLimits, GateReport, LongestFunction, Position, Refusal, Rule,
-};
+use compute_world::gate::{Admitted, GateReport, LongestFunction, Position, Refusal, Rule};
 
-/// Works on `bytes` up to `goal`, and passes each frame of the response to `send`.
+/// Works on a request up to its goal, and passes each frame of the response to `send`.
 pub fn respond(
     engine: &CompileEngine,
-    goal: PrepareGoal,
-    limits: &GateLimits,
-    bytes: &[u8],
+    &CompileRequest { goal, ref limits, ref bytes, ref order }: &CompileRequest,
     mut send: impl FnMut(ChildFrame) -> io::Result<()>,
 ) -> io::Result<()> {
     let format = format_of(bytes);
     let is_text = format == Ok(ModuleFormat::Text);
     send(ChildFrame::Stage(if is_text { CompileStage::Text } else { CompileStage::Link }))?;
-    let binary = match binary_of(bytes) {
+    let mut binary = match binary_of(bytes) {
         Ok(binary) => binary,
         Err(PrepareError::Refused(report)) => return send(ChildFrame::Report(report)),
         Err(PrepareError::NotAModule(NotAModule::Text(message))) => {
@@ -34,8 +30,15 @@ pub fn respond(
         }
         Err(error) => return send(ChildFrame::NotText(error.to_string())),
     };
+    if let Some(order) = order {
+        send(ChildFrame::Stage(CompileStage::Link))?;
+        match order.link(&binary) {
+            Ok(linked) => binary = linked.into(),
+            Err(reason) => return send(ChildFrame::NotLinked(reason)),
+        }
+    }
     // The gate refuses all else: text that stands for other bytes, and a module that is too long.
-    if format != Ok(ModuleFormat::Binary)
+    if (format != Ok(ModuleFormat::Binary) || order.is_some())
         && format_of(&binary) == Ok(ModuleFormat::Binary)
         && binary.len() as u64 <= limits.file_bytes()
     {

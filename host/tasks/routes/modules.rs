@@ -1,4 +1,4 @@
-//! `/v1/modules`: upload, listing and removal of modules, and the gate's reports on them.
+//! `/v1/modules`: upload, listing, rollback and removal of modules, and the gate's reports on them.
 
 use axum::Json;
 use axum::extract::{Path, Request, State};
@@ -15,8 +15,10 @@ use compute_interface::query::Parameters;
 use compute_interface::response::{ContentLocation, ImmutableContent, with_reservation};
 use compute_interface::schema::{BinarySchema, DigestSchema, NameSchema};
 use compute_interface::spool::BodySpool;
+use compute_jobs::modules::commands::no_earlier_build;
 use compute_jobs::modules::{
-    AddedModule, CompilerPermit, ModuleKey, ModuleName, ModuleRecord, NameClaim, NotAName, Page,
+    AddedModule, CompilerPermit, ModuleKey, ModuleName, ModuleRecord, NameClaim, NameMove,
+    NotAName, Page,
 };
 use compute_sandbox::FILE_BYTES_MAX;
 use serde::Deserialize;
@@ -214,7 +216,7 @@ pub async fn show(
     let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
     let response = pools.on_disk(&tenant, move || {
         let view = service.modules_of(&caller)?;
-        let digest = view.find(&key)?;
+        let (key, digest) = view.resolve(&key)?;
         let record = view.record(&digest)?;
         if format == ResponseFormat::Wasm {
             let reservation = service.pools.reserve_response(&caller.tenant, record.bytes)?;
@@ -222,8 +224,53 @@ pub async fn show(
             let content = ImmutableContent { media_type: negotiate::WASM, digest, bytes };
             return Ok(with_reservation(content.respond(&headers)?, reservation));
         }
-        let names = view.names_of(&digest)?;
-        Ok(Json(describe(digest, record, names)).into_response())
+        let adder = Some(caller.name()).filter(|_| !caller.may(Permission::Admin));
+        let earlier = view.stored.earlier_builds(&key, adder.as_deref())?;
+        let body = ModuleBody { earlier, ..describe(digest, record, view.names_of(&digest)?) };
+        Ok(Json(body).into_response())
+    });
+    response.await?
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RollbackQuery {
+    /// The stored module that gets the name; by default the name's latest earlier build.
+    #[param(value_type = Option<DigestSchema>)]
+    digest: Option<Digest>,
+}
+
+/// Moves a name back to a stored module.
+#[utoipa::path(
+    post, path = "/v1/modules/{module}/rollback", operation_id = "rollBackModule",
+    params(("module" = NameSchema, Path, description = "The name."), RollbackQuery),
+    responses(
+        (status = 200, body = ModuleBody,
+            description = "The record of the module that has the name now."),
+        (status = 403, description = "The token lacks the permission `upload`, or the name belongs \
+            to another."),
+        (status = 404, description = "No module has this name, or the token has no such build."),
+        (status = 422, description = "The name or the digest is invalid."),
+    ),
+)]
+pub async fn roll_back(
+    State(service): State<SliceService>,
+    caller: Caller,
+    Path(name): Path<String>,
+    Parameters(RollbackQuery { digest }): Parameters<RollbackQuery>,
+) -> Result<Json<ModuleBody>, HttpProblem> {
+    caller.require(Permission::Upload)?;
+    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
+    let response = pools.on_disk(&tenant, move || {
+        let view = service.modules_of(&caller)?;
+        let (ModuleKey::Name(name), _) = view.resolve(&parse_key(&name)?)? else {
+            return Err(HttpProblem::malformed("only the name of a stored module can move back"));
+        };
+        let claim = NameClaim { name: &name, takes_over: caller.may(Permission::Admin) };
+        let moved = view.stored.roll_back(claim, digest, &caller.name(), service.now_ms())?;
+        let NameMove { digest, renamed } = moved.ok_or_else(|| no_earlier_build(&name))?;
+        let body = describe(digest, view.record(&digest)?, view.names_of(&digest)?);
+        Ok(Json(ModuleBody { renamed: Some(renamed), ..body }))
     });
     response.await?
 }
@@ -279,6 +326,7 @@ fn describe(digest: Digest, record: ModuleRecord, names: Vec<ModuleName>) -> Mod
         added_unix_ms: record.added_unix_ms,
         added_by: record.added_by,
         also_added_by: record.also_added_by,
+        earlier: Vec::new(),
         new: None,
         renamed: None,
     }

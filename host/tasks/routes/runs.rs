@@ -41,6 +41,7 @@ pub async fn list(
     Parameters(list): Parameters<ListRuns>,
 ) -> Result<Json<RunPage>, HttpProblem> {
     let tenant = tenant_of(&caller, list.token.as_deref())?;
+    let list = ListRuns { is_isolated: caller.is_isolated(), ..list };
     let read = move || service.runs.page(&tenant, &list);
     Ok(Json(service.pools.on_disk(&caller.tenant, read).await??))
 }

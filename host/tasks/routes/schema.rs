@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 use compute_base::digest::Digest;
 use compute_interface::schema::{BinarySchema, DigestSchema, SliceIdSchema, TaskIdSchema};
-use compute_jobs::modules::ModuleName;
+use compute_jobs::modules::{EarlierBuild, ModuleName};
 use compute_market::Money;
 use compute_runner::CacheSource;
 use serde::{Deserialize, Serialize};
@@ -37,12 +37,16 @@ pub struct ModuleBody {
     pub added_by: String,
     /// Other callers that added the module. The module is removed when its last adder removes it.
     pub also_added_by: Vec<String>,
+    /// The earlier builds of the requested name that are still stored, the latest first; absent if
+    /// there are none. A token without `admin` sees only those that it has added.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<EarlierBuild>,
     /// True if this request has stored the module. Only the response to an upload has this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     pub new: Option<bool>,
     /// Digest of the module that had the name before; null if there was none. Only the response to
-    /// an upload has this field.
+    /// an upload or to a rollback has this field.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<DigestSchema>)]
     pub renamed: Option<Option<Digest>>,

@@ -145,7 +145,7 @@ async fn run_now(
     let Upload { slice, args, assets, memory } =
         upload::receive(service, &tenant, memory, request, sink).await?;
     let ReceivedSlice { slice, file } = slice;
-    let slice = slice.with_file_name(head.file_name.as_deref());
+    let slice = slice.with_names(head.names.clone());
     let must_succeed =
         head.must_succeed || matches!(format, ResponseFormat::Image | ResponseFormat::Audio);
     let (job, options) = head.with_body(args, assets);
@@ -259,10 +259,10 @@ async fn enqueue(
     let memory = service.pools.memory_of(&tenant)?;
     let Upload { slice: staged, args, assets, memory: _memory } =
         upload::receive(service, &tenant, memory, request, staged).await?;
-    let file_name = head.file_name.clone();
+    let names = head.names.clone();
     let (job, options) = head.with_body(args, assets);
     check_tree(&job.settings)?;
-    let job = SliceJob { job, options, file_name };
+    let job = SliceJob { job, options, names };
     let id = service.pools.on_disk(&tenant, move || staged.finish(job)).await??;
     tracing::debug!(task = %id, "accepted a task");
     tasks::accepted(service, tenant, id).await

@@ -60,6 +60,10 @@ pub struct ListRuns {
     #[arg(long, value_name = "NAME")]
     #[param(value_type = Option<NameSchema>)]
     pub token: Option<String>,
+    /// Whether the names of other tokens' modules are hidden from the caller.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub is_isolated: bool,
 }
 
 /// Page of the list of tasks and runs.

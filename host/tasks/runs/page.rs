@@ -9,11 +9,12 @@ use compute_jobs::job::Tenant;
 use compute_proof::SliceProof;
 use compute_runner::NumberedProofs;
 
+use super::module_filter::ModuleFilter;
 use super::operations::{ListRuns, RunPage};
 use super::position::{NotAPosition, RunPosition};
 use super::queues::AnyQueue;
 use super::summary::{RunState, RunSummary};
-use super::{NodeRuns, RunsError, module_digest};
+use super::{NodeRuns, RunsError};
 use crate::queue::TaskId;
 
 /// Default number of entries in a page.
@@ -50,7 +51,27 @@ impl NodeRuns {
         tenants: &[Tenant],
         list: &ListRuns,
     ) -> Result<RunPage, RunsError> {
-        let modules = list.module.as_deref().map(|name| self.modules(tenants, name)).transpose()?;
+        let Some(name) = &list.module else { return self.read_page(tenants, list, |_| true) };
+        let (filter, mut has_runs) =
+            (ModuleFilter::new(self.slices.runner(), tenants, name, list.is_isolated)?, false);
+        let page = self.read_page(tenants, list, |entry| {
+            let is_admitted = filter.admits(&entry.summary, &entry.module);
+            has_runs |= is_admitted;
+            is_admitted
+        })?;
+        // A name that was removed still has its runs. Any other unknown name is a mistake.
+        if !has_runs && list.after.is_none() {
+            filter.check_stored()?;
+        }
+        Ok(page)
+    }
+
+    fn read_page(
+        &self,
+        tenants: &[Tenant],
+        list: &ListRuns,
+        mut is_of_module: impl FnMut(&ListEntry) -> bool,
+    ) -> Result<RunPage, RunsError> {
         let search = list.search.as_deref().map(str::to_lowercase);
         let mut searched = HashMap::new();
         self.check_kind(list)?;
@@ -70,7 +91,7 @@ impl NodeRuns {
             }
             let Some(entry) = sources[index].next().transpose()? else { break };
             position.0[index] = entry.number;
-            if modules.as_ref().is_none_or(|wanted| wanted.contains(&entry.module))
+            if is_of_module(&entry)
                 && list.admits(&entry)
                 && search.as_ref().is_none_or(|text| self.mentions(&entry, text, &mut searched))
             {
@@ -78,14 +99,6 @@ impl NodeRuns {
             }
         }
         Ok(RunPage { runs, next: Some(position) })
-    }
-
-    /// Returns the modules that have this name for one of the tenants.
-    fn modules(&self, tenants: &[Tenant], name: &str) -> Result<Vec<Digest>, RunsError> {
-        let found = tenants.iter().map(|tenant| module_digest(self.slices.runner(), tenant, name));
-        let (found, errors): (Vec<_>, Vec<_>) = found.partition(Result::is_ok);
-        let results = if found.is_empty() { errors } else { found };
-        results.into_iter().collect()
     }
 
     /// Returns whether the file name or the arguments contain `text`, which is in lower case.

@@ -8,7 +8,7 @@ use compute_base::storage::StorageError;
 use compute_interface::pools::ServicePools;
 use compute_interface::problem::HttpProblem;
 use compute_interface::response::ImmutableContent;
-use compute_jobs::job::{LimitsChoice, SliceId, Tenant, Workload};
+use compute_jobs::job::{LimitsChoice, RunNames, SliceId, Tenant, Workload};
 use compute_runner::{RecordedResult, RunMark, TenantEvidence, WorkloadRunner};
 use compute_sandbox::Outcome;
 use futures_util::FutureExt as _;
@@ -32,8 +32,8 @@ pub trait ListedKind: TaskKind {
 
     fn workload(task: &Self::Task) -> Workload;
 
-    fn file_name(_task: &Self::Task) -> Option<String> {
-        None
+    fn names(_task: &Self::Task) -> RunNames {
+        RunNames::default()
     }
 
     fn end(outcome: &Self::Outcome) -> ListedEnd<'_>;
@@ -209,11 +209,14 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         let module = workload.digest();
         // One damaged task must not fail a list. A request for its output gets the error.
         let mark = self.is_withdrawn(tenant, id).unwrap_or(false).then_some(RunMark::Withdrawn);
+        let (names, modules) = (K::names(&status.known.task), self.runner().modules());
+        let [file_name, called] = [names.file, names.module].map(|it| Some(it?.to_string()));
         let summary = RunSummary {
+            is_called_by_name: called.is_some(),
             kind: K::NAME.to_owned(),
             task: Some(id.to_string()),
-            module: self.runner().modules().name_of(&module, workload.name()),
-            file_name: K::file_name(&status.known.task),
+            module: called.unwrap_or_else(|| modules.name_of(&module, workload.name())),
+            file_name,
             token: tenant.token().map(str::to_owned),
             mark,
             reason: status.shortfall.or(mark.map(|mark| mark.reason().to_owned())),
@@ -319,8 +322,8 @@ impl ListedKind for SliceKind {
         task.workload.into()
     }
 
-    fn file_name(task: &Task) -> Option<String> {
-        task.file_name.clone()
+    fn names(task: &Task) -> RunNames {
+        task.names.clone()
     }
 
     fn is_withdrawn(

@@ -27,8 +27,12 @@ pub struct RunSummary {
     pub task: Option<String>,
     /// A run is `done` even if its guest has failed; `outcome` tells the two apart.
     pub state: RunState,
-    /// Name of the module, or its digest if it has none.
+    /// The name by which the module was called; or else its present name, or its digest. Equal
+    /// jobs share one run, which has the name of the first.
     pub module: String,
+    /// Whether `module` is the name of the call; only the node itself knows.
+    #[serde(skip)]
+    pub is_called_by_name: bool,
     /// Name of the input's file. Equal files share one run, which has the name of the first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
@@ -115,7 +119,12 @@ impl RunSummary {
         self.has_failed() || self.mark.is_some()
     }
 
-    pub(super) fn of_run(runner: &WorkloadRunner, proof: &SliceProof, log: &[u8]) -> Self {
+    pub(super) fn of_run(
+        runner: &WorkloadRunner,
+        proof: &SliceProof,
+        log: &[u8],
+        called: Option<String>,
+    ) -> Self {
         let job = proof.job();
         let outcome = proof.outcome();
         Self {
@@ -125,7 +134,8 @@ impl RunSummary {
             file_name: None,
             token: None,
             state: RunState::Done,
-            module: runner.modules().name_of(&job.module, &job.workload),
+            is_called_by_name: called.is_some(),
+            module: called.unwrap_or_else(|| runner.modules().name_of(&job.module, &job.workload)),
             outcome: Some(outcome.code().0.to_owned()),
             mark: None,
             reason: (!outcome.is_done()).then(|| reason_of(outcome, log)),

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compute_base::blocking::blocking;
-use compute_jobs::job::{JobSpec, LimitsChoice, Reuse, RunOptions, RunRequest, Slice, Tenant};
+use compute_jobs::job::{
+    JobSpec, LimitsChoice, Reuse, RunNames, RunOptions, RunRequest, Slice, Tenant,
+};
 use compute_runner::{RunAnswer, RunError, RunProgress, RunResult, WorkloadRunner};
 
 use super::store::{BlobWriter, TaskStore, job_bytes};
@@ -25,7 +27,7 @@ pub struct SliceKind {
 pub struct SliceJob {
     pub job: JobSpec,
     pub options: RunOptions,
-    pub file_name: Option<String>,
+    pub names: RunNames,
 }
 
 impl TaskKind for SliceKind {
@@ -61,7 +63,7 @@ impl TaskKind for SliceKind {
     fn accept(
         &self,
         new: &NewTask,
-        SliceJob { job, options, file_name }: SliceJob,
+        SliceJob { job, options, names }: SliceJob,
         slice: BlobWriter,
     ) -> Result<u64, TaskStoreError> {
         let task = Task {
@@ -70,7 +72,7 @@ impl TaskKind for SliceKind {
             limits: job.settings.limits,
             options: RunOptions { tenant: new.tenant.clone(), ..options },
             accepted_ms: new.accepted_ms,
-            file_name,
+            names,
         };
         self.store.accept(&task, &job.settings, slice)
     }
@@ -147,8 +149,7 @@ impl TaskKind for SliceKind {
             reuse: Reuse::Never,
             ..options
         };
-        let file_name = slice.file_name().as_deref().map(str::to_owned);
-        Ok((SliceJob { job, options, file_name }, slice))
+        Ok((SliceJob { job, options, names: slice.names().clone() }, slice))
     }
 
     fn held_bytes(&self) -> u64 {

@@ -195,9 +195,9 @@ impl TaskStore {
     pub fn request(&self, id: &TaskId) -> Result<RunRequest, TaskStoreError> {
         let known = self.task(id)?.ok_or(TaskStoreError::TaskDamaged { id: *id })?;
         let (settings, slice) = self.content(id)?;
-        let Task { workload, options, file_name, .. } = known.task;
+        let Task { workload, options, names, .. } = known.task;
         let job = JobSpec { workload: workload.into(), settings };
-        Ok(RunRequest { job, slice: slice.with_file_name(file_name.as_deref()), options })
+        Ok(RunRequest { job, slice: slice.with_names(names), options })
     }
 
     /// Appends bytes to a slice that is being uploaded.

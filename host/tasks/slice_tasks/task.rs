@@ -3,7 +3,7 @@
 use std::fs::File;
 
 use compute_base::digest::Digest;
-use compute_jobs::job::{RunOptions, SliceId, Workload};
+use compute_jobs::job::{RunNames, RunOptions, SliceId, Workload};
 use compute_proof::Blob;
 use compute_sandbox::Outcome;
 use compute_sandbox::limits::Limits;
@@ -48,7 +48,7 @@ pub struct Task {
     pub limits: Limits,
     pub options: RunOptions,
     pub accepted_ms: u64,
-    pub file_name: Option<String>,
+    pub names: RunNames,
 }
 
 /// A stored output of a guest.

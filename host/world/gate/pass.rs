@@ -53,6 +53,10 @@ pub struct ModuleShape {
     /// The ABI function of each imported function; these come first in the index space.
     abi: Vec<Option<&'static AbiFunction>>,
     pub exports: Vec<String>,
+    /// The exported functions, without those whose names begin with an underscore.
+    pub functions: Vec<String>,
+    /// Whether a memory, a table or a global is imported. The places of segments are then unknown.
+    has_unknown_places: bool,
     pub memory_pages: Option<(u64, Option<u64>)>,
     table_elements: Vec<u64>,
     exports_memory: bool,
@@ -237,6 +241,8 @@ impl<'a> GatePass<'a> {
             if known.is_some() {
                 return Ok(());
             }
+        } else {
+            self.shape.has_unknown_places = true;
         }
         self.refuse(
             Rule::UnknownImport { module: shortened(import.module), name: shortened(import.name) },
@@ -250,6 +256,9 @@ impl<'a> GatePass<'a> {
         self.list_export(export.name);
         if export.kind == ExternalKind::FuncExact {
             return self.refuse_and_stop(Rule::exact_function(), at);
+        }
+        if export.kind == ExternalKind::Func && !export.name.starts_with('_') {
+            self.shape.functions.push(shortened(export.name));
         }
         match (export.name, export.kind) {
             ("memory", ExternalKind::Memory) => self.shape.exports_memory = true,
@@ -310,6 +319,7 @@ impl<'a> GatePass<'a> {
             _ => None,
         };
         match offset {
+            _ if self.shape.has_unknown_places => Ok(()),
             Some(offset) if offset + len <= size => Ok(()),
             _ => self.refuse(Rule::SegmentRange { what: what.into() }, at),
         }

@@ -245,10 +245,16 @@ fn import_hint(module: &str, name: &str) -> &'static str {
         ("javascript_kit" | "bjs", _) => {
             "the module is built for JavaScript: build without JavaScriptKit"
         }
+        (module, _) if module.starts_with(EXTISM) => {
+            "the module is a plugin for Extism, and needs the driver for that"
+        }
         (module, _) if module == ABI_MODULE => "the compute ABI has no function of this name",
         _ => "import only functions of the compute ABI and of WASI preview 1",
     }
 }
+
+/// Begins the names of the modules from which a plugin for Extism imports.
+pub(super) const EXTISM: &str = "extism:host/";
 
 const WITHOUT_WASM_BINDGEN: &str = "the module is built for JavaScript: build a program with \
     a `main` for `wasm32-wasip1`, without wasm-bindgen";

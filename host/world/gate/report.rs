@@ -10,7 +10,7 @@ use wasmparser::{Validator, WasmFeatures};
 
 use super::limits::GateLimits;
 use super::pass::{GatePass, PassMode};
-use super::refusal::{Refusal, Rule};
+use super::refusal::{EXTISM, QuotedText, Refusal, Rule};
 use crate::digest::Digest;
 
 /// Properties of a module, as far as it could be read.
@@ -26,10 +26,11 @@ pub struct GateReport {
     pub imports: Vec<(String, String)>,
     /// Name of each export.
     pub exports: Vec<String>,
-    /// Signatures of the functions of a linked component that a job can invoke.
+    /// Signatures of the functions of a linked component that a job can invoke. Of a library that
+    /// lacks its driver, these are the names of its functions.
     #[serde(default)]
     pub functions: Vec<String>,
-    /// Imports of a linked component that trap when they are called.
+    /// Imports of a linked component or library that trap when they are called.
     #[serde(default)]
     pub missing_imports: Vec<String>,
     /// Bytes of all function bodies.
@@ -73,6 +74,8 @@ impl ProgramKind {
 
 /// Maximum listed names of imports and of exports.
 const NAMES_MAX: usize = 1_024;
+/// Functions of a library that the advice names.
+const ADVISED_MAX: usize = 20;
 
 const PROPOSALS: &[(&str, WasmFeatures)] = &[
     ("mutable-globals", WasmFeatures::MUTABLE_GLOBAL),
@@ -98,7 +101,7 @@ impl GateReport {
     pub fn to_json(&self) -> Value {
         json!({
             "admitted": self.refusals.is_empty(),
-            "refusals": self.refusals.iter().map(refusal).collect::<Vec<_>>(),
+            "refusals": self.refusals.iter().map(|it| refusal(it, &self.remedy(it))).collect::<Vec<_>>(),
             "digest": self.digest,
             "kind": self.kind.name(),
             "bytes": self.bytes,
@@ -114,6 +117,39 @@ impl GateReport {
             "float_free": self.float_free,
             "used": self.used,
         })
+    }
+
+    /// Returns the first broken rule and its remedy, in one line. It also tells of a library.
+    #[doc(hidden)]
+    pub fn reason(&self) -> Option<String> {
+        let first = self.refusals.first()?;
+        let library = self.library_advice().filter(|_| !is_of_library(first));
+        let library = library.map(|advice| format!("; {advice}")).unwrap_or_default();
+        Some(format!("{first}; {}{library}", self.remedy(first)))
+    }
+
+    /// Returns the advice for one of the refusals.
+    #[doc(hidden)]
+    pub fn remedy(&self, refusal: &Refusal) -> String {
+        let library = is_of_library(refusal).then(|| self.library_advice()).flatten();
+        library.unwrap_or_else(|| refusal.hint().to_owned())
+    }
+
+    fn library_advice(&self) -> Option<String> {
+        if self.functions.is_empty() || !self.refusals.iter().any(is_of_library) {
+            return None;
+        }
+        let named = self.functions.iter().take(ADVISED_MAX).map(|it| QuotedText(it).to_string());
+        let mut functions = Vec::from_iter(named).join(", ");
+        if let more @ 1.. = self.functions.len().saturating_sub(ADVISED_MAX) {
+            functions += &format!(" and {more} more");
+        }
+        let is_plugin = self.imports.iter().any(|(module, _)| module.starts_with(EXTISM));
+        let option = if is_plugin { "--invoke FUNCTION" } else { "--driver FILE" };
+        Some(format!(
+            "it is a library with the functions {functions}; `run` and `module upload` link it \
+            with `{option}`, as docs/drivers.md shows"
+        ))
     }
 
     /// Creates a report with one refusal, without reading more of the module.
@@ -168,7 +204,10 @@ impl GateReport {
                 .map(|(name, _)| Cow::Borrowed(*name))
                 .collect()
         };
-        let ComponentSummary { functions, missing_imports } = ComponentSummary::of(wasm);
+        let ComponentSummary { mut functions, missing_imports } = ComponentSummary::of(wasm);
+        if refusals.iter().any(is_of_library) {
+            functions = listed(shape.functions);
+        }
         Self {
             digest: Digest::of(wasm),
             bytes: wasm.len() as u64,
@@ -188,6 +227,10 @@ impl GateReport {
     }
 }
 
+fn is_of_library(refusal: &Refusal) -> bool {
+    refusal.rule == Rule::NoRunExport
+}
+
 fn listed<T>(mut names: Vec<T>) -> Vec<T> {
     names.truncate(NAMES_MAX);
     names
@@ -197,11 +240,11 @@ fn import(module: &str, name: &str) -> Value {
     json!({ "module": module, "name": name })
 }
 
-fn refusal(refusal: &Refusal) -> Value {
+fn refusal(refusal: &Refusal, remedy: &str) -> Value {
     let mut object = json!({
         "code": refusal.code(),
         "message": refusal.to_string(),
-        "hint": refusal.hint(),
+        "hint": remedy,
         "offset": refusal.position.offset,
     });
     if let Some((index, name)) = &refusal.position.function {

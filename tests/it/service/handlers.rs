@@ -227,7 +227,8 @@ fn the_owner_gives_a_handler_files_variables_and_the_time() {
     };
     for text in ["first", "second"] {
         node.here.file("public/page", format!("HTTP/1.1 200 \r\n\r\n{text}"));
-        node.here.run("module configure site --root public --env A=b --request-time").output();
+        let ran = node.here.run("module configure site --root public --env A=b --request-time");
+        assert!(ran.code == 0 && ran.stderr.contains("only to a handler"), "{ran:?}");
         let response = node.get("/handlers/site");
         let world = proof_of(&response);
         assert_eq!((&*response.text(), &world["environment"]), (text, &blake3("A=b").into()));

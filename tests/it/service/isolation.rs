@@ -5,17 +5,17 @@ use crate::support::TestNode;
 use crate::support::fixtures::{COPY, FAILING};
 use crate::support::http::Message;
 
-struct Tenants {
-    node: TestNode,
+pub struct Tenants {
+    pub node: TestNode,
     secrets: [String; 3],
 }
 
-const ALICE: usize = 0;
-const BOB: usize = 1;
-const ADMIN: usize = 2;
+pub const ALICE: usize = 0;
+pub const BOB: usize = 1;
+pub const ADMIN: usize = 2;
 
 impl Tenants {
-    fn new(is_isolated: bool) -> Self {
+    pub fn new(is_isolated: bool) -> Self {
         let tokens = [("alice", "run upload"), ("bob", "run upload"), ("root", "admin")];
         let tokens = tokens.map(|(name, permissions)| token(name, permissions));
         let config: String = tokens.iter().map(|(_, config)| config.as_str()).collect();
@@ -23,12 +23,12 @@ impl Tenants {
         Self { node: TestNode::with_config(&config), secrets: tokens.map(|(secret, _)| secret) }
     }
 
-    fn send(&self, who: usize, line: &str, body: &str) -> Message {
+    pub fn send(&self, who: usize, line: &str, body: &str) -> Message {
         let authorization = bearer(&self.secrets[who]);
         self.node.request(line, &[("authorization", &authorization)], body.as_bytes())
     }
 
-    fn add(&self, who: usize, name: &str, module: &str) -> String {
+    pub fn add(&self, who: usize, name: &str, module: &str) -> String {
         let added = self.send(who, &format!("POST /v1/modules?name={name}"), module);
         assert!(added.status() < 300, "{added:?}");
         added.json()["digest"].as_str().unwrap().to_owned()

@@ -33,6 +33,24 @@ fn a_saved_token_works_until_it_is_revoked() {
 }
 
 #[test]
+fn shared_modules_and_ignored_settings_are_told() {
+    let node = TestNode::with_config("[serve]\n");
+    let here = &node.here;
+    let told = |name: &str, permission: &str| {
+        let ran = here.run(&format!("token new {name} --permission {permission} --save"));
+        ["each other's modules", "ignores the change of `serve.isolate_tenants`;"]
+            .map(|text| ran.stderr.contains(text))
+    };
+    assert_eq!(told("a", "upload"), [false, false]);
+    assert_eq!(told("b", "courier"), [false, false]);
+    assert_eq!(told("c", "upload"), [true, false]);
+    let config = std::fs::read_to_string(here.path("node-data/config.toml")).unwrap();
+    here.config(config.replace("[serve]", "[serve]\nisolate_tenants = true"));
+    assert_eq!(told("d", "upload"), [false, true]);
+    wait_until("the warning of the reload", || node.has_logged("`serve.isolate_tenants`"));
+}
+
+#[test]
 fn a_revocation_removes_only_the_lines_of_its_token() {
     let ((_, kept), (_, removed)) = (token("kept", "run"), token("gone", "run"));
     let hash = removed.lines().find(|line| line.starts_with("hash")).unwrap();

@@ -86,6 +86,9 @@ pub struct NameRecord {
 }
 
 impl NameRecord {
+    /// Longest record. The history of the name follows it.
+    pub const BYTES_MAX: u64 = 256;
+
     /// Parses a name file: the digest, and on a second line the owner.
     pub fn parse(text: Vec<u8>) -> Option<Self> {
         let text = String::from_utf8(text).ok()?;

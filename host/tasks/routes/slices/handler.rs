@@ -53,12 +53,13 @@ pub async fn call(
     memory.hold(slice_head.len())?;
     slice.splice(..0, slice_head.iter().copied());
 
-    let warning = head.warning.clone();
+    let (warning, slice) =
+        (head.warning.clone(), Slice::from_bytes(slice).with_names(head.names.clone()));
     let (mut job, options) = head.with_body(Vec::new(), Vec::new());
     let (module, now_ms) = (job.workload.digest(), service.now_ms());
     block_in_place(|| service.handlers.apply(&module, &mut job.settings, now_ms))
         .map_err(|error| HttpProblem::of_host("storage_failed", &error))?;
-    let request = RunRequest { job, slice: Slice::from_bytes(slice), options };
+    let request = RunRequest { job, slice, options };
     let ran = service.runner.run_for_output(request).await;
     // Frees the memory of the request before the response reserves its own.
     drop(memory);

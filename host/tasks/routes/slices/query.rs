@@ -12,7 +12,7 @@ use compute_interface::query;
 use compute_interface::schema::{NameSchema, SliceIdSchema};
 use compute_jobs::job::{
     Allowance, COPIED_BYTES_MAX, FILE_NAME_BYTES_MAX, JobSpec, LimitsChoice, PolicyChoice, Reuse,
-    RunOptions, RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
+    RunNames, RunOptions, RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
 };
 use compute_proof::world_of;
 use compute_runner::policy_warning::PolicyWarning;
@@ -94,7 +94,7 @@ pub struct RequestHead {
     /// The job without its arguments and assets.
     job: JobSpec,
     pub options: RunOptions,
-    pub file_name: Option<String>,
+    pub names: RunNames,
     pub warning: Option<PolicyWarning>,
     /// Arguments of the query. Arguments of the body follow them.
     args: Vec<Vec<u8>>,
@@ -132,13 +132,16 @@ impl SliceQuery {
             let detail = format!("`file_name` is longer than {FILE_NAME_BYTES_MAX} bytes");
             return Err(HttpProblem::malformed(detail));
         }
+        let key = guest.module.as_deref().map(parse_key).transpose()?;
+        let module_name = key.as_ref().and_then(|key| key.name_in_runs(&workload.digest()));
+        let names = RunNames::new(file_name.as_deref(), module_name);
         let asset_names = guest.asset_names;
         let world = world.or(WorldSettings { asset_names, ..WorldSettings::default() });
         let args = guest.args.into_iter().map(String::into_bytes).collect();
         let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
         let job = JobSpec { workload, settings };
         let must_succeed = guest.fail == Some(true);
-        Ok(RequestHead { job, options, file_name, warning, args, must_succeed, allowance })
+        Ok(RequestHead { job, options, names, warning, args, must_succeed, allowance })
     }
 }
 

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use compute_base::storage::{default_at_end, encode, encode_as};
 use compute_base::time::millis;
-use compute_jobs::job::{OWNERS_MAX, OwnerName, Placement, Policy, Reuse, RunOptions, Tenant};
+use compute_jobs::job::{
+    OWNERS_MAX, OwnerName, Placement, Policy, Reuse, RunNames, RunOptions, Tenant,
+};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, Priority};
 use serde::{Deserialize, Serialize};
@@ -26,8 +28,9 @@ pub struct TaskCounts {
     pub finished: u64,
 }
 
-/// Version of a record with a file name.
-const NAMED_VERSION: u8 = 3;
+/// Versions of a record with the name of a file, and with that of a module.
+const FILE_NAME_VERSION: u8 = 3;
+const MODULE_NAME_VERSION: u8 = 5;
 
 /// Bits of [`TaskRecord::packed_options`]. The first program wrote only `RUN_AGAIN`.
 const RUN_AGAIN: u8 = 1;
@@ -72,8 +75,11 @@ pub struct TaskRecord {
     /// Whether the input is still stored although the task has ended.
     #[serde(deserialize_with = "default_at_end")]
     pub keeps_input: bool,
+    /// Empty if only the module has a name.
     #[serde(deserialize_with = "default_at_end", skip_serializing_if = "Option::is_none")]
     file_name: Option<String>,
+    #[serde(deserialize_with = "default_at_end", skip_serializing_if = "Option::is_none")]
+    module_name: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -90,6 +96,7 @@ enum EndKind {
 
 impl TaskRecord {
     pub fn new(task: &Task, arguments: StoredBlob, slice: StoredBlob) -> Self {
+        let (file, module) = (task.names.file.as_deref(), task.names.module.as_deref());
         Self {
             id: task.id,
             token: task.options.tenant.token().map(str::to_owned),
@@ -106,13 +113,18 @@ impl TaskRecord {
             audit_one_in: task.options.policy.audit_one_in,
             price_max: task.options.policy.price_max,
             keeps_input: false,
-            file_name: task.file_name.clone(),
+            file_name: file.or(module.and(Some(""))).map(str::to_owned),
+            module_name: module.map(str::to_owned),
         }
     }
 
-    /// Releases up to 0.4.0 can read a record without a file name.
+    /// Uses the earliest version that has the record's fields, so that earlier releases read it.
     pub fn to_bytes(&self) -> Vec<u8> {
-        if self.file_name.is_some() { encode_as(NAMED_VERSION, self) } else { encode(self) }
+        match (&self.file_name, &self.module_name) {
+            (_, Some(_)) => encode_as(MODULE_NAME_VERSION, self),
+            (Some(_), None) => encode_as(FILE_NAME_VERSION, self),
+            (None, None) => encode(self),
+        }
     }
 
     /// Returns `None` if a stored name is invalid.
@@ -135,13 +147,14 @@ impl TaskRecord {
             },
             priority: Priority::Background,
         };
+        let file_name = self.file_name.as_deref().filter(|name| !name.is_empty());
         Some(Task {
             id: self.id,
             workload: self.workload,
             limits: self.limits,
             options,
             accepted_ms: self.accepted_ms,
-            file_name: self.file_name.clone(),
+            names: RunNames::new(file_name, self.module_name.as_deref()),
         })
     }
 

@@ -37,7 +37,7 @@ fn refused(directory: &Path) -> String {
 
 fn task(number: u8) -> Task {
     Task {
-        file_name: None,
+        names: Default::default(),
         id: TaskId::from_bytes([number; 16]),
         workload: TaskWorkload::Transcode,
         limits: Limits::DEFAULT,

@@ -8,6 +8,8 @@ use crate::gate::refusal::{Position, Refusal, Rule};
 
 /// Maximum refusals in one report; later ones are dropped.
 const REFUSALS_MAX: usize = 100;
+/// Unknown imports have their own maximum, so that the pass reaches the exports of a library.
+const UNKNOWN_IMPORTS_MAX: usize = 1_024;
 
 impl GatePass<'_> {
     /// Compares `found`, the amount in one item, with the limit `name`.
@@ -35,11 +37,11 @@ impl GatePass<'_> {
     /// Adds a refusal. Stops the pass if it needs no other.
     pub(super) fn refuse(&mut self, rule: Rule, position: Position) -> Result<(), Abort> {
         self.refusals.push(Refusal { rule, position });
-        if self.mode == PassMode::UpToFirst || self.refusals.len() == REFUSALS_MAX {
-            Err(Abort)
-        } else {
-            Ok(())
-        }
+        let is_import = |it: &&Refusal| matches!(it.rule, Rule::UnknownImport { .. });
+        let imports = self.refusals.iter().filter(is_import).count();
+        let is_full =
+            imports == UNKNOWN_IMPORTS_MAX || self.refusals.len() - imports == REFUSALS_MAX;
+        if self.mode == PassMode::UpToFirst || is_full { Err(Abort) } else { Ok(()) }
     }
 
     /// Adds a refusal after which the module cannot be read further.

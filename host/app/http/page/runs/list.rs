@@ -80,8 +80,13 @@ impl ListQuery {
     }
 
     /// Reads pages until there are enough runs: with a filter, each may have few.
-    fn find(&self, service: &SliceService, tenants: &[Tenant]) -> Result<RunPage, RunsError> {
-        let mut list = self.list();
+    fn find(
+        &self,
+        service: &SliceService,
+        caller: &Caller,
+        tenants: &[Tenant],
+    ) -> Result<RunPage, RunsError> {
+        let mut list = ListRuns { is_isolated: caller.is_isolated(), ..self.list() };
         let mut runs = Vec::new();
         for _ in 0..SEARCHED_PAGES_MAX {
             list.max = Some(AT_ONCE - runs.len());
@@ -151,7 +156,7 @@ pub fn list(state: &AppState, caller: &Caller, query: &str) -> Result<Markup, Ht
     let scope = RunScope::new(caller.clone(), &query.token)?;
     let visible = visible_tenants(state, &scope)?;
     let listed = if query.token.is_empty() { visible.clone() } else { vec![scope.tenant] };
-    let page = query.find(service, &listed);
+    let page = query.find(service, caller, &listed);
     let text = |name: &str, value: &str| {
         html! {
             input name=(name) value=(value) maxlength="255" autocomplete="off" autocapitalize="none"

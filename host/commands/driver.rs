@@ -1,0 +1,138 @@
+//! `--driver` and `--invoke`: turn a library into a module that runs.
+
+use std::ffi::{OsStr, OsString};
+use std::path::Path;
+use std::sync::{Arc, OnceLock};
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+
+use crate::guest::{self, NamedModule};
+use crate::print_error;
+use compute_remote::Session;
+use compute_rerun::{GuestReader, NamedGuest};
+use compute_sandbox::format_of;
+use compute_sandbox::library::{
+    DRIVER_SIGNS, InvokedFunction, LinkOrder, NotLinked, UsualDriver, linked_function,
+};
+
+#[derive(Args, Clone, Default)]
+pub struct DriverArgs {
+    /// Link a library with this driver: `extism`, `libfuzzer`, or a file (.wasm or .wat) [default:
+    /// that of a plugin for Extism, or of a fuzz target without `_start`]
+    #[arg(long, value_name = "NAME|FILE")]
+    pub driver: Option<OsString>,
+    /// The function to call, of a plugin or a component; for a component, the slice has its
+    /// arguments as JSON
+    #[arg(long, value_name = "FUNCTION")]
+    pub invoke: Option<String>,
+    /// The driver's file, which may be a pipe, once it was read.
+    #[arg(skip)]
+    read: Arc<OnceLock<Vec<u8>>>,
+}
+
+/// A library that cannot be linked.
+#[derive(Debug, thiserror::Error)]
+#[error("`{name}` is refused [driver]: {reason}")]
+pub struct LibraryRefusal {
+    name: String,
+    pub reason: NotLinked,
+    /// The library, whose file may have been a pipe.
+    pub bytes: Vec<u8>,
+}
+
+impl DriverArgs {
+    /// Returns the file of the driver, unless that is built in.
+    pub fn file(&self) -> Option<&Path> {
+        self.driver.as_deref().filter(|_| self.built_in().is_none()).map(Path::new)
+    }
+
+    fn built_in(&self) -> Option<UsualDriver> {
+        UsualDriver::named(self.driver.as_deref()?.to_str()?)
+    }
+
+    pub fn order(&self) -> anyhow::Result<LinkOrder> {
+        if let (Some(file), None) = (self.file(), self.read.get()) {
+            let context = "cannot use --driver, which is `extism`, `libfuzzer` or a file";
+            let bytes = guest::read(file).context(context)?;
+            format_of(&bytes).with_context(|| format!("cannot use `{}`", file.display()))?;
+            self.read.get_or_init(|| bytes);
+        }
+        let driver = self.built_in().map(|usual| usual.text().into()).or(self.read.get().cloned());
+        let function = self.invoke.clone().map_or(InvokedFunction::None, InvokedFunction::Named);
+        Ok(LinkOrder { driver, function })
+    }
+
+    /// Returns whether a module may need a driver. Only the confined linker parses it.
+    pub fn may_apply_to(&self, module: &[u8]) -> bool {
+        let has = |sign: &&str| memchr::memmem::find(module, sign.as_bytes()).is_some();
+        self.driver.is_some() || DRIVER_SIGNS.iter().any(has)
+    }
+
+    /// Returns a library with its driver, or `None` for any other module.
+    pub fn link(
+        &self,
+        name: &OsStr,
+        module: &[u8],
+        reader: &GuestReader,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
+        let shown = Path::new(name).display().to_string();
+        if linked_function(module).is_some() {
+            ensure!(
+                self.driver.is_none(),
+                "`{shown}` has its driver already; omit --driver, or name the library's own file"
+            );
+            return Ok(None);
+        }
+        if !self.may_apply_to(module) {
+            return Ok(None);
+        }
+        let linked = reader.link(module, &self.order()?);
+        match linked.map_err(|error| guest::unusable(name, error.into()))? {
+            Ok(linked) => return Ok(Some(linked)),
+            Err(NotLinked::NoDriver) => {}
+            Err(NotLinked::RunsWithout) => {
+                let remedy = "to call its fuzz target, add `--driver libfuzzer`";
+                print_error(
+                    "note",
+                    &format_args!("`{shown}` runs from its own entry point; {remedy}"),
+                );
+            }
+            Err(reason) => {
+                return Err(LibraryRefusal { name: shown, reason, bytes: module.to_vec() }.into());
+            }
+        }
+        Ok(None)
+    }
+
+    /// Finds the module of a run, also on its remote, and links it if it is a library.
+    pub fn find(&self, name: &OsStr, session: &Session) -> anyhow::Result<NamedModule> {
+        let found = guest::find_anywhere(name, session)?;
+        let linked = match &found {
+            NamedModule::File(bytes) if self.may_apply_to(bytes) => {
+                self.link(name, bytes, &guest::reader(session)?)?
+            }
+            NamedModule::Stored(_) if self.driver.is_some() => {
+                let reader = guest::reader(session)?;
+                self.link(name, &guest::bytes_of(&reader, name)?, &reader)?
+            }
+            _ => None,
+        };
+        Ok(linked.map_or(found, NamedModule::File))
+    }
+
+    /// Admits one of the guests of reruns. A stored build with its driver can so be compared with
+    /// a new library.
+    pub fn admit(&self, name: &OsStr, reader: &GuestReader) -> anyhow::Result<NamedGuest> {
+        let bytes = guest::bytes_of(reader, name)?;
+        let bytes = if self.driver.is_some() && linked_function(&bytes).is_some() {
+            self.order()?;
+            let shown = Path::new(name).display();
+            print_error("note", &format_args!("`{shown}` has its driver already, and keeps that"));
+            bytes
+        } else {
+            self.link(name, &bytes, reader)?.unwrap_or(bytes)
+        };
+        reader.guest("module", bytes).map_err(|error| guest::unusable(name, error))
+    }
+}

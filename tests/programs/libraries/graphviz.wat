@@ -1,0 +1,21 @@
+;; The library takes texts that end with a zero byte, and has an idle `_start`.
+(module
+  (import "library" "memory" (memory 0))
+  (import "library" "malloc" (func $malloc (param i32) (result i32)))
+  (import "library" "graphviz_render" (func $render (param i32 i32 i32 i32) (result i32)))
+  (import "compute" "input_len" (func $input_len (result i64)))
+  (import "compute" "input_read" (func $input_read (param i32 i64 i32) (result i32)))
+  (import "compute" "output_write" (func $output_write (param i32 i32)))
+  ;; The place of the result's length, the format, and the engine.
+  (data $options "\00\00\00\00svg\00dot\00")
+  (func (export "run") (result i32)
+    (local $bytes i32) (local $dot i32) (local $options i32) (local $svg i32)
+    (local.set $bytes (i32.wrap_i64 (call $input_len)))
+    (local.set $dot (call $malloc (i32.add (local.get $bytes) (i32.const 1))))
+    (drop (call $input_read (local.get $dot) (i64.const 0) (local.get $bytes)))
+    (i32.store8 (i32.add (local.get $dot) (local.get $bytes)) (i32.const 0))
+    (memory.init $options (local.tee $options (call $malloc (i32.const 12))) (i32.const 0) (i32.const 12))
+    (local.set $svg (call $render (local.get $dot) (i32.add (local.get $options) (i32.const 4))
+      (i32.add (local.get $options) (i32.const 8)) (local.get $options)))
+    (call $output_write (local.get $svg) (i32.load (local.get $options)))
+    (i32.eqz (local.get $svg))))
