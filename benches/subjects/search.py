@@ -1,8 +1,9 @@
 """`compare --search` on [pairs](pairs/) of released crates with a known difference. The search was
-tuned on the first five; the last three were chosen afterwards. Each side gets the same seeds,
+tuned on the first five; the next three were chosen afterwards. Each side gets the same seeds,
 inputs of up to 5,000 bytes, and 60 s of CPU time, which for this program include its
 compilation. Each has one trial, and 60 s means that it found nothing. On both sides, any difference
-counts, not only the known one.
+counts, not only the known one. The last rows have pairs that need a word without any seed, an entry
+of a table, and a record with its own length; they count inputs, and have no peer.
 """
 
 import json
@@ -18,8 +19,10 @@ from pair_builds import LIBFUZZER, PAIRS, Pair, built
 REQUIRED = ["shell-quote", "csv-mark", "yaml-depth"]
 TUNED = [*REQUIRED, "xml-cdata", "markdown-panic"]
 LATER = ["http-path", "json-zero", "time-unit"]
+HARD = ["method-query", "text-decompose"]
 SECONDS = 60
 INPUTS_MAX = 300_000
+HARD_INPUTS_MAX = 100_000
 
 
 @dataclass
@@ -44,6 +47,16 @@ def first_finding(bench: Bench, pair: Pair, seed: int, *limit: str) -> int | Non
         if found_at := search(bench, pair, f"--search-seed={seed}", *options).found_at:
             return found_at
     return None
+
+
+def first_findings(bench: Bench, pair: Pair, inputs_max: int) -> list[int | None]:
+    """Returns the number of the first finding for each of three seeds."""
+    return [first_finding(bench, pair, seed, f"--search={inputs_max}") for seed in range(bench.count(3))]
+
+
+def inputs_to_finding(bench: Bench, pair: Pair, inputs_max: int) -> Row:
+    most = max(number or float("inf") for number in first_findings(bench, pair, inputs_max))
+    return Row(f"`{pair.name}`, found with each of three seeds", "inputs", most, inputs_max, "the aim", 1)
 
 
 def our_seconds(bench: Bench, pair: Pair) -> float:
@@ -98,9 +111,9 @@ def rows(bench: Bench) -> Iterator[Row]:
     bench.peer_builds.add(f"libFuzzer of libfuzzer-sys {LIBFUZZER} on native builds of both versions, with\n{flags}")
     node, pairs = bench.node(), {name: built(name) for name in TUNED + LATER}
     yield from speed(bench, node, pairs["shell-quote"])
-    for name in REQUIRED:
-        found = [first_finding(bench, pairs[name], seed, f"--search={INPUTS_MAX}") for seed in range(bench.count(3))]
-        most = max(number or float("inf") for number in found)
-        yield Row(f"`{name}`, found with each of three seeds", "inputs", most, INPUTS_MAX, "the aim", 1)
+    yield from (inputs_to_finding(bench, pairs[name], INPUTS_MAX) for name in REQUIRED)
     yield from findings(bench, node, [pairs[name] for name in TUNED], "these five")
     yield from findings(bench, node, [pairs[name] for name in LATER], "these three")
+    yield from (inputs_to_finding(bench, built(name), HARD_INPUTS_MAX) for name in HARD)
+    found = first_findings(bench, built("tar-size"), HARD_INPUTS_MAX)
+    yield Row(f"`tar-size`, not found in {HARD_INPUTS_MAX:,} inputs", "seeds", found.count(None), len(found), "all")

@@ -3,6 +3,7 @@
 mod paths;
 mod guests;
 mod search;
+mod accepted;
 
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -21,7 +22,7 @@ use compute_base::process::cores;
 use compute_base::quantity::{counts, duration};
 use compute_compare::{
     Aspect, ComparedInput, Comparison, ComparisonReport, ComparisonRules, ExpectedResults,
-    JUNIT_START, ReportOptions,
+    JUNIT_START, ReportOptions, Tolerance,
 };
 use compute_files::inputs::InputFilter;
 use compute_files::job_inputs::JobInputArgs;
@@ -46,6 +47,9 @@ pub struct CompareArgs {
     #[arg(long = "guest", value_name = "GUEST")]
     #[arg(aliases = ["module", "workload", "python", "javascript"])]
     guests: Vec<PathBuf>,
+    /// An argument for only the Nth guest, from 1, behind those of --arg; may be repeated
+    #[arg(long = "guest-arg", value_name = "N=TEXT", value_parser = parse_guest_arg)]
+    guest_args: Vec<(usize, String)>,
     #[command(flatten)]
     lists: FileLists,
     #[command(flatten)]
@@ -60,10 +64,13 @@ pub struct CompareArgs {
     /// Exit codes that are answers as 0 is, separated by commas
     #[arg(long, value_name = "CODES", value_delimiter = ',')]
     answer_codes: Vec<i32>,
-    /// Let decimal numbers in text differ by so much, such as 1e-9: relative above 1, and absolute
-    /// below
-    #[arg(long, value_name = "NUMBER", value_parser = parse_tolerance)]
-    tolerance: Option<f64>,
+    /// Let decimal numbers in text differ by so much. 1e-9,0 is always relative; 1e-9 is absolute
+    /// for numbers below 1
+    #[arg(long, value_name = "RELATIVE[,ABSOLUTE]")]
+    tolerance: Option<Tolerance>,
+    /// Count runs as equal if all guests reject the input, whatever their outputs and exit codes
+    #[arg(long)]
+    equal_rejections: bool,
     /// Compare nothing for an input that the first guest, or its expected result, rejects
     #[arg(long)]
     ignore_rejected: bool,
@@ -86,8 +93,8 @@ pub struct CompareArgs {
     /// Fail if a result depends on the seed or the time
     #[arg(long)]
     strict: bool,
-    /// Fail if guests trap alike, an input is unread or is a program, or an expected result has no
-    /// input
+    /// Fail if guests trap alike, an input is unread or is a program, a linked directory is left
+    /// out, or an expected result has no input
     #[arg(long)]
     require_all: bool,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi. The first runs all inputs,
@@ -121,6 +128,8 @@ const COMPARE_EXAMPLES: &str = "\
 Examples:
   node compare old.wasm new.wasm inputs/ --shrink
   node compare old.wasm new.wasm seeds/ --search --corpus found/
+  node compare old.wasm new.wasm seeds/ --search --corpus found/ --accept known/
+  node compare tool.wasm tool.wasm inputs/ --guest-arg 2=--fast
   node compare parser.wasm seeds/ --search=1000000
   node compare target.wasm --driver libfuzzer seeds/ --search
   node compare reference.py port.wasm inputs/*.csv --junit report.xml
@@ -142,9 +151,11 @@ fn parse_percent(text: &str) -> Result<f64, &'static str> {
     }
 }
 
-fn parse_tolerance(text: &str) -> Result<f64, &'static str> {
-    let number = text.parse().ok().filter(|number| (0.0..1.0).contains(number));
-    number.ok_or("a number from 0 to below 1 is expected, such as 1e-9")
+fn parse_guest_arg(text: &str) -> Result<(usize, String), &'static str> {
+    let parsed = text.split_once('=').and_then(|(guest, arg)| Some((guest.parse().ok()?, arg)));
+    let (guest, arg) =
+        parsed.ok_or("a guest's number and a text are expected, such as 2=--fast")?;
+    Ok((guest, arg.to_owned()))
 }
 
 pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitStatus> {
@@ -152,11 +163,11 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
     let has_named_guests = args.guests.len() > 1;
     args.take_guests(session)?;
     ensure!(
-        args.guests.len() > 1 || args.shrink.is_none() || args.search.search.is_some(),
+        args.guests.len() > 1 || args.shrink.is_none() || args.search.inputs().is_some(),
         "--shrink needs two guests that differ; name another"
     );
     let mut spool = Spool::default();
-    let inputs = args.inputs(session, &mut spool)?;
+    let (inputs, left_out) = args.inputs(session, &mut spool)?;
     let expected = args.expected_results(&inputs, &mut spool)?;
     let verifier = &guest::verifier(session).on_all_cores();
     let mut comparison = Comparison {
@@ -168,10 +179,10 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         threads: args.jobs.unwrap_or_else(cores),
         bar: progress_bar(0, BAR),
     };
+    let earlier = args.search.open_corpus(&mut comparison.inputs)?;
+    let accepted = args.search.add_accepted(&mut comparison.inputs)?;
     comparison.bar.enable_steady_tick(BAR_INTERVAL);
-    let searched =
-        args.search.run(&mut comparison).inspect_err(|_| comparison.bar.finish_and_clear())?;
-    let mut report = comparison.report(&ReportOptions {
+    let mut options = ReportOptions {
         engines: args.engines.clone().map(|engines| engines.0),
         sample: args.sample,
         explained: args.explain,
@@ -180,8 +191,14 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         is_strict: args.strict,
         requires_all: args.require_all,
         programs: if has_named_guests { Vec::new() } else { args.native_programs() },
-        search: searched.search.as_ref().map(SearchReport::totals),
-    });
+        left_out,
+        accepted,
+        search: None,
+    };
+    let searched = args.search.run(&mut comparison, &earlier, &options);
+    let searched = searched.inspect_err(|_| comparison.bar.finish_and_clear())?;
+    options.search = searched.search.as_ref().map(SearchReport::totals);
+    let mut report = comparison.report(&options);
     comparison.bar.finish_and_clear();
     searched.add_to(&mut report);
     // A file that cannot be written must not cost the report.
@@ -219,6 +236,7 @@ impl CompareArgs {
             answer_codes: self.answer_codes.clone(),
             tolerance: self.tolerance,
             ignores_rejected: self.ignore_rejected,
+            are_rejections_equal: self.equal_rejections,
             chosen_time_ms: self.job.world.time_unix_ms,
         }
     }

@@ -10,6 +10,7 @@ use indicatif::ProgressBar;
 use crate::expected::ExpectedResults;
 use crate::guest::{ComparedGuest, ComparedInput, DEFAULT_SEED, HiddenInputs, run_jobs};
 use crate::judgement::Judgement;
+use crate::numbers::NumberPair;
 use crate::result::{KnownFiles, NoResult, RunClass, SideResult, WorldUse};
 use crate::rules::{Aspect, ComparisonRules};
 use crate::schedule::in_chunks;
@@ -26,6 +27,7 @@ pub struct Comparison<'a> {
     pub expected: Option<ExpectedResults>,
     /// At least one. All get the seed and the time of the first.
     pub guests: Vec<ComparedGuest>,
+    /// The user's inputs, then the accepted findings, and then the findings of a search.
     pub inputs: Vec<ComparedInput>,
     pub rules: ComparisonRules,
     pub threads: usize,
@@ -58,6 +60,8 @@ pub struct TrialRecord {
     /// The aspects that the expected result does not record, and the files that it does.
     pub unrecorded: Vec<Aspect>,
     pub known_files: KnownFiles,
+    /// With a tolerance, the numbers that differ most.
+    pub worst_numbers: Option<NumberPair>,
 }
 
 impl TrialRecord {
@@ -104,8 +108,8 @@ impl Comparison<'_> {
         self.bar.set_length(steps as u64);
     }
 
-    /// Runs all guests on all inputs.
-    pub(crate) fn run_inputs(&self) -> Vec<TrialRecord> {
+    /// Compiles the large guests, and returns the first trial of each input.
+    pub(crate) fn prepare_trials(&self) -> Vec<Trial> {
         let hidden = self.hidden();
         self.begin_phase("guests compiled", self.guests.len());
         for guest in &self.guests {
@@ -115,7 +119,12 @@ impl Comparison<'_> {
             }
             self.bar.inc(1);
         }
-        let trials: Vec<_> = (0..self.inputs.len()).map(|input| Trial { input, hidden }).collect();
+        (0..self.inputs.len()).map(|input| Trial { input, hidden }).collect()
+    }
+
+    /// Runs all guests on all inputs.
+    pub(crate) fn run_inputs(&self) -> Vec<TrialRecord> {
+        let trials = self.prepare_trials();
         self.begin_phase("inputs", trials.len());
         self.run_trials(&trials)
     }
@@ -178,7 +187,7 @@ impl Comparison<'_> {
     fn record(&self, trial: Trial, results: &[SideResult]) -> TrialRecord {
         let summary = |side: &SideResult| {
             side.as_ref().ok().map(|result| ResultSummary {
-                fingerprint: result.fingerprint(&self.rules.aspects),
+                fingerprint: result.fingerprint(&self.rules),
                 outcome: result.outcome,
                 class: RunClass::of(side, &self.rules),
                 is_edited: result.is_edited,
@@ -188,8 +197,11 @@ impl Comparison<'_> {
         };
         let first = results[0].as_ref();
         let is_unrecorded = |aspect: &Aspect| first.is_ok_and(|first| !first.records(*aspect));
+        let others = results[1..].iter().flatten().filter(|_| self.rules.tolerance.is_some());
+        let numbers = others.filter_map(|other| first.ok()?.worst_numbers(other, &self.rules));
         TrialRecord {
             trial,
+            worst_numbers: NumberPair::worst(numbers),
             sides: results.iter().map(summary).collect(),
             judgement: Judgement::of(results, &self.rules),
             unrecorded: self.rules.aspects.iter().copied().filter(is_unrecorded).collect(),

@@ -121,7 +121,7 @@ impl Comparison<'_> {
         for (sample, results) in samples.iter_mut().zip(results) {
             for (input, result) in sample.inputs.iter().zip(results) {
                 let vote = match result {
-                    Ok(result) => (result.fingerprint(&self.rules.aspects), result.gas),
+                    Ok(result) => (result.fingerprint(&self.rules), result.gas),
                     // The first engine has met no limit.
                     Err(NoResult::AtLimit(why)) => (Digest::of(why.as_bytes()), None),
                     Err(NoResult::Failed(why)) => {

@@ -12,15 +12,15 @@ use serde::{Serialize, Serializer};
 use crate::comparison::{Comparison, Trial, TrialRecord};
 use crate::excerpt::{Excerpt, end_of_log};
 use crate::guest::run_jobs;
-use crate::numbers::distance;
+use crate::numbers::NumberPair;
 use crate::result::{NoResult, SideResult};
-use crate::rules::{Aspect, ComparisonRules};
+use crate::rules::{Aspect, ComparisonRules, numbers_of};
 use crate::shrink::ShrinkBudget;
 use crate::symptom::Symptom;
 
 const SHOWN_FILES_MAX: usize = 3;
 
-/// A greater distance of numbers is hardly one of rounding.
+/// A greater relative difference is hardly one of rounding.
 const SUGGESTED_TOLERANCE_MAX: f64 = 0.01;
 
 #[derive(Serialize)]
@@ -188,11 +188,19 @@ fn diff_of(name: &str, old: Option<&ChangedFile>, new: Option<&ChangedFile>) -> 
         let excerpt = Excerpt::of(&old.bytes, &new.bytes);
         let mut lines = vec![format!("{name} differs {}:", excerpt.place)];
         lines.extend(excerpt.lines.iter().map(|line| format!("  {line}")));
-        let distance = distance(&old.bytes, &new.bytes).filter(|it| *it < SUGGESTED_TOLERANCE_MAX);
-        if let Some(distance) = distance {
-            let exponent = distance.max(f64::EPSILON).log10().floor() + 1.0;
-            lines.push(format!("only numbers differ; --tolerance 1e{exponent} accepts that"));
-        }
+        let worst = numbers_of(old, new).and_then(NumberPair::worst).map(NumberPair::relative);
+        lines.extend(worst.filter(|it| *it < SUGGESTED_TOLERANCE_MAX).map(
+            |distance| match distance {
+                0.0 => {
+                    "only the notation of numbers differs; --tolerance 0 accepts that".to_owned()
+                }
+                // An absolute part would make all small numbers equal.
+                _ => {
+                    let exponent = distance.log10().floor() + 1.0;
+                    format!("only numbers differ; --tolerance 1e{exponent},0 accepts that")
+                }
+            },
+        ));
         return lines;
     }
     let [old, new] = [old, new].map(|file| match file.map(|file| file.change) {

@@ -36,6 +36,7 @@ impl HiddenInputs {
     }
 }
 
+#[derive(Clone)]
 pub struct ComparedInput {
     pub file: InputFile,
     /// The name that `run --out` gives to its result.

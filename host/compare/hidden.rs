@@ -11,6 +11,9 @@ use crate::guest::HiddenInputs;
 use crate::result::WorldUse;
 use crate::schedule::spread;
 
+/// Default number of inputs that run again, for each guest.
+pub const VARIED_INPUTS: usize = 8;
+
 /// A small sample gets more values, because a result may change with only half of them.
 const TRIALS_WANTED: usize = 16;
 const VALUES_MAX: u64 = 8;
@@ -23,7 +26,7 @@ const GAS_BUDGET: u64 = 10_000_000_000;
 const TIME_STEP_MS: u64 = ((398 * 24 + 6) * 3_600 + 23 * 60 + 17) * 1_000 + 123;
 const TIME_STEPS_MIN: u64 = 26;
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum HiddenInput {
     Seed,
@@ -84,39 +87,84 @@ pub struct Variations {
 }
 
 impl Comparison<'_> {
-    /// `records` has the first trial of each input. Each guest adds up to `sample` inputs.
-    pub(crate) fn vary(&self, records: &[TrialRecord], sample: usize) -> Variations {
+    /// Varies up to `sample` inputs of `sampled` for each guest, and all of `findings`, which may
+    /// need any of the values. Both have first trials.
+    pub(crate) fn vary(
+        &self,
+        sampled: &[TrialRecord],
+        findings: &[TrialRecord],
+        sample: usize,
+    ) -> Variations {
         let mut variations = Variations::default();
         let mut trials = Vec::new();
         for hidden_input in HiddenInput::ALL {
-            let inputs = self.readers(hidden_input, records, sample);
-            if inputs.is_empty() {
-                continue;
+            let mut inputs = self.readers(hidden_input, sampled, sample);
+            trials.extend(self.varied_trials(hidden_input, &inputs, inputs.len()));
+            for finding in findings.chunks(1) {
+                let reader = self.readers(hidden_input, finding, 1);
+                trials.extend(self.varied_trials(hidden_input, &reader, 1));
+                inputs.extend(reader);
             }
-            let results = inputs.iter().flat_map(|input| &records[*input].sides).flatten();
-            let gas = results.filter_map(|result| result.gas).fold(1, u64::saturating_add);
-            let wanted = TRIALS_WANTED.div_ceil(inputs.len()) as u64;
-            for step in 1..=wanted.min(1 + GAS_BUDGET / gas).min(VALUES_MAX) {
-                let hidden = hidden_input.varied(self.hidden(), step);
-                trials.extend(inputs.iter().map(|input| Trial { input: *input, hidden }));
-            }
-            variations.sampled.push((hidden_input, inputs.len()));
+            variations.sampled.extend((!inputs.is_empty()).then_some((hidden_input, inputs.len())));
         }
         self.begin_phase("runs with another seed or time", trials.len());
         variations.records = self.run_trials(&trials);
-        for TrialRecord { trial, sides, .. } in &variations.records {
-            let has_same_seed = trial.hidden.seed == self.hidden().seed;
-            let on = if has_same_seed { HiddenInput::Time } else { HiddenInput::Seed };
-            for (side, _) in self.guest_sides() {
-                if let (Some(first), Some(now)) = (records[trial.input].sides[side], sides[side])
-                    && first.fingerprint != now.fingerprint
-                    && !variations.dependences.iter().any(|it| it.side == side && it.on == on)
-                {
-                    variations.dependences.push(Dependence { side, on, trial: *trial });
+        let firsts: Vec<_> = sampled.iter().chain(findings).collect();
+        for varied in &variations.records {
+            for new in self.dependences(firsts[varied.trial.input], varied) {
+                if !variations.dependences.iter().any(|it| (it.side, it.on) == (new.side, new.on)) {
+                    variations.dependences.push(new);
                 }
             }
         }
         variations
+    }
+
+    /// Returns the trials that [`Self::vary`] has for a `sample` of these first trials. If
+    /// `takes_all`, it returns those of any other sample too.
+    pub(crate) fn screening_trials(
+        &self,
+        firsts: &[TrialRecord],
+        sample: usize,
+        takes_all: bool,
+    ) -> Vec<Trial> {
+        let of = |hidden_input| {
+            let mut readers = self.readers(hidden_input, firsts, sample);
+            let mut sample = readers.len();
+            if takes_all {
+                readers = self.readers(hidden_input, firsts, usize::MAX);
+                // A sample of fewer inputs would get more values.
+                sample = sample.min(readers.len().div_ceil(TRIALS_WANTED));
+            }
+            readers.into_iter().flat_map(move |it| self.varied_trials(hidden_input, &[it], sample))
+        };
+        HiddenInput::ALL.into_iter().flat_map(of).collect()
+    }
+
+    /// Returns trials with other values for some of the inputs of a sample of `sample` inputs.
+    fn varied_trials(&self, of: HiddenInput, firsts: &[&TrialRecord], sample: usize) -> Vec<Trial> {
+        let results = firsts.iter().flat_map(|first| &first.sides).flatten();
+        let gas = results.filter_map(|result| result.gas).fold(1, u64::saturating_add);
+        let wanted = TRIALS_WANTED.div_ceil(sample.max(1)) as u64;
+        let mut trials = Vec::new();
+        for step in 1..=wanted.min(1 + GAS_BUDGET / gas).min(VALUES_MAX) {
+            let hidden = of.varied(self.hidden(), step);
+            trials.extend(firsts.iter().map(|first| Trial { hidden, ..first.trial }));
+        }
+        trials
+    }
+
+    /// Returns the guests whose results differ between two trials of one input.
+    pub(crate) fn dependences(&self, first: &TrialRecord, varied: &TrialRecord) -> Vec<Dependence> {
+        let trial = varied.trial;
+        let has_same_seed = trial.hidden.seed == self.hidden().seed;
+        let on = if has_same_seed { HiddenInput::Time } else { HiddenInput::Seed };
+        let differs = |side: &usize| {
+            let results = first.sides[*side].zip(varied.sides[*side]);
+            results.is_some_and(|(first, now)| first.fingerprint != now.fingerprint)
+        };
+        let sides = self.guest_sides().map(|(side, _)| side).filter(differs);
+        sides.map(|side| Dependence { side, on, trial }).collect()
     }
 
     /// Returns the end of a sentence about a trial: ` with --seed 1`, or nothing.
@@ -136,25 +184,30 @@ impl Comparison<'_> {
 
     /// Returns a sample of the inputs on which a guest has read a hidden input. It includes the one
     /// on which the guest has read the most.
-    fn readers(&self, of: HiddenInput, records: &[TrialRecord], sample: usize) -> BTreeSet<usize> {
-        let mut inputs = BTreeSet::new();
+    fn readers<'a>(
+        &self,
+        of: HiddenInput,
+        records: &'a [TrialRecord],
+        sample: usize,
+    ) -> Vec<&'a TrialRecord> {
+        let mut indices = BTreeSet::new();
         for (side, _) in self.guest_sides() {
             let mut runs = Vec::new();
-            for record in records.iter().filter(|it| self.stopped_side(it).is_none()) {
+            for (index, record) in records.iter().enumerate() {
                 if let Some(run) = record.sides[side]
                     && run.world.has_world
+                    && self.stopped_side(record).is_none()
                 {
-                    let amount = of.amount_read(run.world);
-                    runs.push((amount, run.class.is_success(), run.gas, record.trial.input));
+                    runs.push((of.amount_read(run.world), run.class.is_success(), run.gas, index));
                 }
             }
             if of == HiddenInput::Time {
                 // A file's time shows the time to a guest that reads no clock.
-                inputs.extend(runs.iter().max().map(|(.., input)| input));
+                indices.extend(runs.iter().max().map(|(.., index)| index));
             }
             runs.retain(|(amount, ..)| *amount > 0);
-            inputs.extend(spread(runs, sample).into_iter().map(|(.., input)| input));
+            indices.extend(spread(runs, sample).into_iter().map(|(.., index)| index));
         }
-        inputs
+        indices.into_iter().map(|index| &records[index]).collect()
     }
 }

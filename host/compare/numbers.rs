@@ -1,30 +1,94 @@
-//! The distance of two texts that differ only in decimal numbers.
+//! The numbers in which two texts differ, and the tolerance for them.
 
+use std::fmt;
 use std::ops::Range;
+use std::str::FromStr;
 
-/// Returns the least tolerance with which two texts are equal; `None` if there is none. It is
-/// relative for numbers above 1, and absolute below. Two integers must be the same.
-pub fn distance(mut one: &[u8], mut other: &[u8]) -> Option<f64> {
-    let mut greatest: f64 = 0.0;
+use serde::{Deserialize, Serialize};
+
+/// The greatest difference of equal numbers: a part of the greater one, or else a fixed amount.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Tolerance {
+    pub relative: f64,
+    /// By default the same as `relative`.
+    pub absolute: Option<f64>,
+}
+
+impl Tolerance {
+    pub fn admits(self, pair: NumberPair) -> bool {
+        let NumberPair([one, other]) = pair;
+        pair.relative() <= self.relative
+            || (one - other).abs() <= self.absolute.unwrap_or(self.relative)
+    }
+}
+
+impl FromStr for Tolerance {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let rule = "a number from 0 to below 1 is expected, such as 1e-9, or two, such as 1e-9,0";
+        let number =
+            |text: &str, end| text.parse().ok().filter(|it| (0.0..end).contains(it)).ok_or(rule);
+        let (relative, absolute) = text.split_once(',').unzip();
+        let absolute = absolute.map(|text| number(text, f64::INFINITY)).transpose()?;
+        Ok(Self { relative: number(relative.unwrap_or(text), 1.0)?, absolute })
+    }
+}
+
+impl fmt::Display for Tolerance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = |number: f64| if number == 0.0 { "0".to_owned() } else { format!("{number:e}") };
+        let absolute = self.absolute.map(|number| format!(",{}", text(number)));
+        write!(f, "{}{}", text(self.relative), absolute.unwrap_or_default())
+    }
+}
+
+/// Two numbers at the same place of two texts.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub struct NumberPair(pub [f64; 2]);
+
+impl NumberPair {
+    /// Returns the difference as a part of the greater number.
+    pub fn relative(self) -> f64 {
+        let [one, other] = self.0;
+        if one == other { 0.0 } else { (one - other).abs() / one.abs().max(other.abs()) }
+    }
+
+    /// Returns the pair with the greatest relative difference.
+    pub fn worst(pairs: impl IntoIterator<Item = Self>) -> Option<Self> {
+        pairs.into_iter().max_by(|one, other| one.relative().total_cmp(&other.relative()))
+    }
+}
+
+/// Returns the numbers that two texts write differently; `None` if anything else differs. Two
+/// integers must be the same.
+pub fn differing_numbers(mut one: &[u8], mut other: &[u8]) -> Option<Vec<NumberPair>> {
+    let mut pairs = Vec::new();
     while let (Some(here), Some(there)) = (next_number(one), next_number(other)) {
         if one[..here.start] != other[..there.start] {
             return None;
         }
-        greatest = greatest.max(of_numbers(&one[here.clone()], &other[there.clone()])?);
-        one = &one[here.end..];
-        other = &other[there.end..];
+        let texts = [&one[here.clone()], &other[there.clone()]];
+        (one, other) = (&one[here.end..], &other[there.end..]);
+        if texts[0] == texts[1] {
+            continue;
+        }
+        pairs.push(pair_of(texts)?);
+        // NumPy ends `1.` with a point. One that both texts have ends a sentence instead.
+        match (one, other) {
+            ([b'.', ..], [b'.', ..]) => {}
+            ([b'.', rest @ ..], _) if !texts[0].contains(&b'.') => one = rest,
+            (_, [b'.', rest @ ..]) if !texts[1].contains(&b'.') => other = rest,
+            _ => {}
+        }
     }
-    (one == other).then_some(greatest)
+    (one == other).then_some(pairs)
 }
 
-fn of_numbers(one: &[u8], other: &[u8]) -> Option<f64> {
-    if one == other {
-        return Some(0.0);
-    }
+fn pair_of([one, other]: [&[u8]; 2]) -> Option<NumberPair> {
     one.iter().chain(other).find(|byte| b".eE".contains(byte))?;
     let parse = |text| str::from_utf8(text).ok()?.parse::<f64>().ok().filter(|it| it.is_finite());
-    let [one, other] = [parse(one)?, parse(other)?];
-    Some((one - other).abs() / one.abs().max(other.abs()).max(1.0))
+    Some(NumberPair([parse(one)?, parse(other)?]))
 }
 
 /// Finds a number such as `-1.5e3`. The digits in `a1e5` and `1.2.3` are parts of words.
@@ -40,8 +104,10 @@ fn next_number(text: &[u8]) -> Option<Range<usize>> {
         let start = (end..text.len()).find(|at| text[*at].is_ascii_digit())?;
         end = digits_end(start)?;
         end = fraction_end(end).unwrap_or(end);
-        if is_at(end, b"eE") {
-            end = digits_end(end + 1 + usize::from(is_at(end + 1, b"+-"))).unwrap_or(end);
+        let exponent = end + usize::from(is_at(end, b".") && !text[start..end].contains(&b'.'));
+        if is_at(exponent, b"eE") {
+            let digits = exponent + 1 + usize::from(is_at(exponent + 1, b"+-"));
+            end = digits_end(digits).unwrap_or(end);
         }
         let before = text[..start].last().copied().unwrap_or(b' ');
         if !before.is_ascii_alphabetic() && before != b'.' && fraction_end(end).is_none() {
@@ -59,7 +125,9 @@ mod tests {
         for (one, other, expected) in [
             ("x=0.25, 8.0ms.", "x=0.5, 4ms.", Some(0.5)),
             ("-0.0 1e3\n", "0 1000.0\n", Some(0.0)),
-            ("-2.5E-1", "0.25", Some(0.5)),
+            ("-2.5E-1", "0.25", Some(2.0)),
+            ("[1. 2.e-05] is 4.", "[1.0 0.00002] is 4.0.", Some(0.0)),
+            ("5.", "6.", None),
             ("1000000000", "1000000001", None),
             ("1.5 a", "1.5 b", None),
             ("1.5", "1.5 2.5", None),
@@ -68,8 +136,11 @@ mod tests {
             ("1e999", "2e999", None),
             ("NaN", "0.0", None),
         ] {
-            assert_eq!(distance(one.as_bytes(), other.as_bytes()), expected, "{one}");
-            assert_eq!(distance(other.as_bytes(), one.as_bytes()), expected, "{one}");
+            for [one, other] in [[one, other], [other, one]] {
+                let pairs = differing_numbers(one.as_bytes(), other.as_bytes());
+                let distance = pairs.and_then(NumberPair::worst).map(NumberPair::relative);
+                assert_eq!(distance, expected, "{one}");
+            }
         }
     }
 }

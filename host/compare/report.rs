@@ -2,6 +2,7 @@
 
 mod gas;
 mod coverage;
+mod accepted;
 mod inputs;
 mod conclusion;
 mod differences;
@@ -11,6 +12,7 @@ mod junit;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use compute_files::left_out::LeftOutGroup;
 use compute_interface::figures::counted;
 use compute_layout::Verdict;
 use compute_sandbox::EngineKind;
@@ -23,10 +25,10 @@ use self::inputs::{InputCounts, InputVerdict};
 pub use self::junit::JUNIT_START;
 use crate::comparison::{Comparison, TrialRecord};
 use crate::explanation::Explanation;
-use crate::hidden::{Dependence, HiddenInput};
+use crate::hidden::{Dependence, HiddenInput, VARIED_INPUTS};
+use crate::numbers::NumberPair;
 
-/// Default number of inputs that run again with other hidden inputs, and on other engines.
-const VARIED_INPUTS: usize = 8;
+/// Default number of inputs that run again on other engines.
 const ENGINE_INPUTS: usize = 3;
 
 #[derive(Default)]
@@ -45,6 +47,10 @@ pub struct ReportOptions {
     pub requires_all: bool,
     /// The inputs that the user may have meant as guests.
     pub programs: Vec<PathBuf>,
+    /// The entries of the named directories that are no inputs.
+    pub left_out: Vec<LeftOutGroup>,
+    /// The contents of the accepted findings.
+    pub accepted: Vec<Vec<u8>>,
     pub search: Option<SearchTotals>,
 }
 
@@ -56,14 +62,17 @@ pub struct SearchTotals {
     pub answered: u64,
     pub unread: u64,
     pub stopped: u64,
+    /// The number of its inputs that have the cause of an accepted finding.
+    pub excused: u64,
     /// Its findings are the last inputs of the comparison.
     pub findings: usize,
 }
 
 impl ReportOptions {
-    /// Returns the records of the user's inputs, and those of the findings.
+    /// Returns the records of the user's inputs, and those of the findings, accepted or new.
     fn split<'a>(&self, records: &'a [TrialRecord]) -> (&'a [TrialRecord], &'a [TrialRecord]) {
-        records.split_at(records.len() - self.search.map_or(0, |search| search.findings))
+        let findings = self.accepted.len() + self.search.map_or(0, |search| search.findings);
+        records.split_at(records.len() - findings)
     }
 }
 
@@ -77,6 +86,7 @@ pub struct ComparisonReport {
     gas: GasTotals,
     #[serde(flatten)]
     coverage: Coverage,
+    left_out: Vec<LeftOutGroup>,
     pub dependences: Vec<NamedDependence>,
     pub warnings: Vec<String>,
     pub differences: Vec<Explanation>,
@@ -107,17 +117,23 @@ impl Comparison<'_> {
     pub fn report(&self, options: &ReportOptions) -> ComparisonReport {
         let names = self.side_names();
         let mut records = self.run_inputs();
-        let variations = self.vary(&records, options.sample.unwrap_or(VARIED_INPUTS));
+        let (named, findings) = options.split(&records);
+        let variations = self.vary(named, findings, options.sample.unwrap_or(VARIED_INPUTS));
         let sample = options.sample.unwrap_or(ENGINE_INPUTS);
         let (samples, faults) = self.cross_check(&records, options.engines.as_deref(), sample);
         let mut report = ComparisonReport {
             verdict: Verdict::Agree,
             remarks: Vec::new(),
             counts: InputCounts::default(),
-            gas: GasTotals::of(&names, options.split(&records).0),
+            gas: GasTotals::of(&names, named),
             coverage: Coverage::of(self, &records, &variations, &samples),
+            left_out: options.left_out.clone(),
             dependences: Vec::new(),
-            warnings: Vec::from_iter(self.edit_warning(&records)),
+            warnings: self
+                .edit_warning(&records)
+                .into_iter()
+                .chain(self.tolerance_warning(&records))
+                .collect(),
             differences: Vec::new(),
             inputs: Vec::new(),
             more_rows: Vec::new(),
@@ -125,6 +141,8 @@ impl Comparison<'_> {
         for dependence in &variations.dependences {
             self.add_dependence(dependence, &mut report);
         }
+        let marks = (!options.accepted.is_empty())
+            .then(|| Vec::from_iter(records.iter().map(TrialRecord::marks)));
         for varied in variations.records {
             let record = &mut records[varied.trial.input];
             if self.outweighs(&varied, record, options) {
@@ -132,10 +150,12 @@ impl Comparison<'_> {
             }
         }
         report.inputs = records.iter().map(|it| self.verdict_on(it, &names, options)).collect();
+        marks.inspect(|marks| self.accept(&records, marks, options, &mut report));
         for fault in &faults {
             let explanation = self.explain_fault(fault, &names[fault.side]);
             report.inputs[fault.input].verdict = Verdict::Disagree(explanation.why.clone());
             report.inputs[fault.input].is_equal = false;
+            report.inputs[fault.input].acceptance = None;
             report.differences.push(explanation);
         }
         report.differences.truncate(options.explained);
@@ -169,6 +189,21 @@ impl Comparison<'_> {
         ))
     }
 
+    /// Names the worst numbers that only an absolute part makes equal, unless the user chose that.
+    fn tolerance_warning(&self, records: &[TrialRecord]) -> Option<String> {
+        let tolerance = self.rules.tolerance.filter(|it| it.absolute.is_none())?;
+        let equal = || records.iter().filter(|record| record.judgement.mismatches.is_empty());
+        let worst = NumberPair::worst(equal().filter_map(|record| record.worst_numbers));
+        let worst = worst.filter(|pair| pair.relative() > tolerance.relative)?;
+        let record = equal().find(|record| record.worst_numbers == Some(worst))?;
+        let (input, [one, other]) =
+            (self.inputs[record.trial.input].file.source.display(), worst.0);
+        Some(format!(
+            "for `{input}`, {one:?} equals {other:?} only because the tolerance is absolute below \
+             1; `--tolerance {tolerance},0` is always relative"
+        ))
+    }
+
     fn add_dependence(&self, dependence: &Dependence, report: &mut ComparisonReport) {
         let Dependence { side, on, trial } = *dependence;
         let guest = self.side_names().swap_remove(side);
@@ -182,7 +217,9 @@ impl Comparison<'_> {
         if on == HiddenInput::Seed {
             warning += "; without --seed, `run` gives each build other random bytes";
         }
-        report.warnings.push(warning.clone());
+        if !report.warnings.contains(&warning) {
+            report.warnings.push(warning.clone());
+        }
         report.dependences.push(NamedDependence { guest, on, input, warning });
     }
 }

@@ -8,7 +8,8 @@ use compute_sandbox::digest::Digest;
 use compute_sandbox::{Outcome, OutputSource, SCRIPT_ASSET, remark_on};
 use serde::{Deserialize, Serialize};
 
-use crate::rules::{Aspect, ComparisonRules};
+use crate::numbers::NumberPair;
+use crate::rules::{Aspect, ComparisonRules, numbers_of};
 
 /// The file of a tree in which a runtime saves standard output.
 pub const PRINTED: &str = "/out/stdout.txt";
@@ -35,7 +36,7 @@ impl RunClass {
         match result.outcome {
             outcome if rules.is_answer(outcome) && result.has_read_input => Self::Answered,
             outcome if rules.is_answer(outcome) => Self::Unread,
-            Outcome::Failed(_) | Outcome::NoOutputFile | Outcome::BadRootTree => Self::Rejected,
+            outcome if rules.is_rejection(outcome) => Self::Rejected,
             _ => Self::Trapped,
         }
     }
@@ -190,6 +191,9 @@ impl GuestResult {
 
     /// Returns the aspects in which two results differ.
     pub fn differences(&self, other: &Self, rules: &ComparisonRules) -> Vec<Aspect> {
+        if self.is_any_rejection(rules) && other.is_any_rejection(rules) {
+            return Vec::new();
+        }
         let compared = &rules.aspects;
         let differs = |aspect: &Aspect| match aspect {
             Aspect::Outcome => self.outcome.code().0 != other.outcome.code().0,
@@ -203,6 +207,25 @@ impl GuestResult {
         };
         let is_known = |aspect: &Aspect| self.records(*aspect) && other.records(*aspect);
         compared.iter().copied().filter(is_known).filter(differs).collect()
+    }
+
+    /// Returns whether it is a rejection that equals all others.
+    fn is_any_rejection(&self, rules: &ComparisonRules) -> bool {
+        rules.are_rejections_equal && rules.is_rejection(self.outcome)
+    }
+
+    /// Returns the compared numbers of two results that differ most.
+    pub(crate) fn worst_numbers(
+        &self,
+        other: &Self,
+        rules: &ComparisonRules,
+    ) -> Option<NumberPair> {
+        let compares = |aspect| rules.aspects.contains(&aspect) && !self.is_any_rejection(rules);
+        let outputs = self.output.iter().zip(&other.output).filter(|_| compares(Aspect::Output));
+        let files = self.files.iter().filter(|_| compares(Aspect::Files));
+        let files = files.filter_map(|(path, file)| Some((file, other.files.get(path)?)));
+        let pairs = outputs.chain(files).filter_map(|(one, other)| numbers_of(one, other));
+        NumberPair::worst(pairs.flatten())
     }
 
     /// Returns whether this result knows of an aspect. That of a run knows of all.
@@ -226,8 +249,10 @@ impl GuestResult {
         paths.filter(|it| known.includes(it) && differs(it)).collect()
     }
 
-    /// Returns a digest of the compared aspects, by which runs of one guest are compared.
-    pub fn fingerprint(&self, compared: &[Aspect]) -> Digest {
+    /// Returns a digest of the compared aspects, by which runs of one guest are compared. The names
+    /// of findings record it, so it must not change.
+    pub fn fingerprint(&self, rules: &ComparisonRules) -> Digest {
+        let compared = if self.is_any_rejection(rules) { &[] } else { &rules.aspects[..] };
         let file =
             |(path, file): (_, &ChangedFile)| format!("{:?}", (path, file.change, file.digest));
         let text = |aspect: &Aspect| match aspect {

@@ -5,7 +5,7 @@ use compute_rerun::{ChangedFile, Detail};
 use compute_sandbox::Outcome;
 use serde::{Deserialize, Serialize};
 
-use crate::numbers::distance;
+use crate::numbers::{NumberPair, Tolerance, differing_numbers};
 
 /// A property of a result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, ValueEnum)]
@@ -40,10 +40,11 @@ pub struct ComparisonRules {
     pub aspects: Vec<Aspect>,
     /// The exit codes that are answers, besides 0.
     pub answer_codes: Vec<i32>,
-    /// The greatest difference of equal numbers: relative above 1, and absolute below.
-    pub tolerance: Option<f64>,
+    pub tolerance: Option<Tolerance>,
     /// Whether nothing is compared for an input that the first side rejects.
     pub ignores_rejected: bool,
+    /// Whether all rejections of an input are equal, whatever the sides have printed.
+    pub are_rejections_equal: bool,
     /// The only time at which the sides must agree, if the user has chosen one.
     pub chosen_time_ms: Option<u64>,
 }
@@ -56,6 +57,7 @@ impl Default for ComparisonRules {
             answer_codes: Vec::new(),
             tolerance: None,
             ignores_rejected: false,
+            are_rejections_equal: false,
             chosen_time_ms: None,
         }
     }
@@ -66,6 +68,11 @@ impl ComparisonRules {
         outcome.is_done() || self.answer_codes.iter().any(|code| outcome == Outcome::Failed(*code))
     }
 
+    pub fn is_rejection(&self, outcome: Outcome) -> bool {
+        matches!(outcome, Outcome::Failed(_) | Outcome::NoOutputFile | Outcome::BadRootTree)
+            && !self.is_answer(outcome)
+    }
+
     /// Returns the detail of a run that these rules need.
     pub const fn detail(&self) -> Detail {
         if self.tolerance.is_some() { Detail::Contents } else { Detail::Digests }
@@ -74,11 +81,15 @@ impl ComparisonRules {
     /// The tolerance applies only to files that have their bytes.
     pub(crate) fn are_equal(&self, one: Option<&ChangedFile>, other: Option<&ChangedFile>) -> bool {
         let Some((one, other)) = one.zip(other) else { return one.is_none() && other.is_none() };
-        let is_within = |tolerance| {
-            !one.bytes.is_empty()
-                && distance(&one.bytes, &other.bytes).is_some_and(|it| it <= tolerance)
+        let is_within = |tolerance: Tolerance| {
+            numbers_of(one, other).is_some_and(|all| all.into_iter().all(|it| tolerance.admits(it)))
         };
         one.change == other.change
             && (one.digest == other.digest || self.tolerance.is_some_and(is_within))
     }
+}
+
+/// Returns the differing numbers of two files that have their bytes, if nothing else differs.
+pub fn numbers_of(one: &ChangedFile, other: &ChangedFile) -> Option<Vec<NumberPair>> {
+    (!one.bytes.is_empty()).then(|| differing_numbers(&one.bytes, &other.bytes))?
 }

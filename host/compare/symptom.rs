@@ -11,7 +11,7 @@ use crate::rules::Aspect;
 use crate::shrink::{BatchTest, ShrinkBudget, ShrunkBytes, shrink};
 
 /// Longest input that is shrunk. It is in memory several times.
-const SHRUNK_BYTES_MAX: u64 = 1 << 30;
+pub const SHRUNK_BYTES_MAX: u64 = 1 << 30;
 
 /// A candidate may send a guest into an endless loop, so it gets little more gas than the input.
 const CANDIDATE_GAS_FACTOR: u64 = 4;

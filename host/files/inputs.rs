@@ -1,6 +1,7 @@
 //! The inputs of a command: the files that it names, and those below the directories that it names.
 //! `python/compute_node/inputs.py` has the same rules.
 
+use std::collections::HashSet;
 use std::fs::DirEntry;
 use std::io;
 use std::path::{Component, Path, PathBuf};
@@ -69,7 +70,7 @@ pub struct InputList {
     pub files: Vec<InputFile>,
     /// The files that [`WantedFiles::WithExtension`] has not taken.
     pub others: Vec<PathBuf>,
-    left_out: LeftOut,
+    pub left_out: LeftOut,
     /// The named paths, as a note calls them.
     subject: String,
     warnings: Vec<String>,
@@ -185,6 +186,7 @@ impl InputFilter {
             // The code that reads the tree reports an error.
             drop(list(tree, &mut excludes, &mut LeftOut::default()));
         }
+        walk.list.forget_named(named);
         let subject = match named {
             [only] => format!("`{}`", only.display()),
             _ => "the input".to_owned(),
@@ -204,6 +206,21 @@ impl WantedFiles<'_> {
 }
 
 impl InputList {
+    /// A path that one directory has left out may be named itself, or lead into a named directory.
+    fn forget_named(&mut self, named: &[PathBuf]) {
+        let LeftOut { others, hidden, directory_links, .. } = &mut self.left_out;
+        let all: HashSet<&Path> = named.iter().map(PathBuf::as_path).collect();
+        for paths in [others, hidden] {
+            paths.retain(|path| !all.contains(Path::new(path)));
+        }
+        let directories = named.iter().filter(|it| !directory_links.is_empty() && it.is_dir());
+        let directories = Vec::from_iter(directories.filter_map(|it| it.canonicalize().ok()));
+        directory_links.retain(|link| {
+            let target = Path::new(link).canonicalize().unwrap_or_default();
+            !directories.iter().any(|directory| target.starts_with(directory))
+        });
+    }
+
     pub fn print_notes(&self) {
         self.left_out.print(&self.subject);
         self.warnings.iter().for_each(|warning| print_error("warning", warning));

@@ -67,6 +67,11 @@ impl JobInputArgs {
         self.args.insert(0, arg.into());
     }
 
+    /// Puts an argument behind the others.
+    pub fn append_arg(&mut self, arg: &str) {
+        self.args.push(arg.into());
+    }
+
     pub fn root(&self) -> Option<&Path> {
         self.root.as_deref()
     }

@@ -1,10 +1,12 @@
 //! Files that are not taken into a job, and the notes about them.
 
 use std::collections::HashMap;
+use std::fmt;
 use std::path::PathBuf;
 
 use compute_base::text::short_list;
 use compute_interface::terminal::print_error;
+use serde::Serialize;
 
 /// Names or extensions in one note.
 const NAMED_MAX: usize = 5;
@@ -33,21 +35,54 @@ impl LeftOut {
 
     /// Returns a note for each reason.
     pub(crate) fn notes(&self, subject: &str) -> Vec<String> {
-        let mut notes = Vec::new();
-        for (paths, reason) in [
-            (&self.data, "the files of a node never enter a job"),
-            (&self.special, "a job has only files, directories and links"),
-            (&self.others, "they have other extensions; name them to include them"),
-            (&self.hidden, "hidden files and directories need --hidden"),
-            (&self.unnamed, "a guest has only names in UTF-8"),
-            (&self.directory_links, "a link to a directory is followed only if it is named"),
-            (&self.excluded, "a pattern of --exclude matches"),
-        ] {
-            if !paths.is_empty() {
-                notes.push(format!("{subject} is taken without {}: {reason}", first_of(paths)));
-            }
-        }
-        notes
+        self.groups().iter().map(|group| format!("{subject} is taken without {group}")).collect()
+    }
+
+    pub fn groups(&self) -> Vec<LeftOutGroup> {
+        use LeftOutReason::*;
+        let all = [
+            (NodeData, &self.data, "the files of a node never enter a job"),
+            (Special, &self.special, "a job has only files, directories and links"),
+            (OtherExtension, &self.others, "they have other extensions; name them to include them"),
+            (Hidden, &self.hidden, "hidden files and directories need --hidden"),
+            (Unnamed, &self.unnamed, "a guest has only names in UTF-8"),
+            (
+                DirectoryLink,
+                &self.directory_links,
+                "a link to a directory is followed only if it is named",
+            ),
+            (Excluded, &self.excluded, "a pattern of --exclude matches"),
+        ];
+        let found = all.into_iter().filter(|(_, paths, _)| !paths.is_empty());
+        found
+            .map(|(code, paths, reason)| LeftOutGroup { code, reason, paths: paths.clone() })
+            .collect()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LeftOutReason {
+    NodeData,
+    Special,
+    OtherExtension,
+    Hidden,
+    Unnamed,
+    DirectoryLink,
+    Excluded,
+}
+
+/// The paths that are left out for one reason; at least one.
+#[derive(Clone, Serialize)]
+pub struct LeftOutGroup {
+    pub code: LeftOutReason,
+    pub reason: &'static str,
+    pub paths: Vec<String>,
+}
+
+impl fmt::Display for LeftOutGroup {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}", first_of(&self.paths), self.reason)
     }
 }
 

@@ -14,7 +14,7 @@ use super::core_module::CoreModule;
 use super::error::{LinkError, LinkResult, LinkStop, Linkage};
 use super::flat::FlatValues;
 use super::instance::instantiate;
-use super::memory::MemoryLayout;
+use super::memory::{MemoryLayout, PAGE_BYTES};
 use super::output::{FoldedConstant, LinkedModule};
 use super::scope::{CallOptions, LiftedFunction, LoweredFunction};
 use super::signature::signature;
@@ -328,17 +328,22 @@ impl<'a> WasiAdapter<'a> {
     }
 }
 
-/// Returns the index behind the adapter's last function, if `module` is a linked component. The
-/// adapter's constants identify such a module.
-pub fn adapter_end(module: &[u8]) -> Option<u32> {
+/// Returns the adapter of a linked component. The adapter's constants identify such a module.
+fn adapter_of(module: &[u8]) -> Option<CoreModule<'static>> {
     let constants = CoreModule::parse(module).ok()?.data.first()?.data;
-    for adapter in [ADAPTER_1, ADAPTER_2] {
-        let adapter = CoreModule::parse(adapter).ok()?;
-        if adapter.data.first()?.data == constants {
-            return Some((adapter.imports.len() + adapter.functions.len()) as u32);
-        }
-    }
-    None
+    let mut adapters = [ADAPTER_1, ADAPTER_2].into_iter().flat_map(CoreModule::parse);
+    adapters.find(|adapter| adapter.data.first().is_some_and(|first| first.data == constants))
+}
+
+/// Returns the index behind the adapter's last function, if `module` is a linked component.
+pub fn adapter_end(module: &[u8]) -> Option<u32> {
+    adapter_of(module).map(|adapter| (adapter.imports.len() + adapter.functions.len()) as u32)
+}
+
+/// Returns the address behind the adapter's memory, if `module` is a linked component. The guest's
+/// addresses count from there.
+pub fn adapter_memory_end(module: &[u8]) -> Option<u32> {
+    Some(adapter_of(module)?.memories.first()?.initial as u32 * PAGE_BYTES)
 }
 
 /// Returns the address of a static that the adapter exports as a global.

@@ -39,7 +39,7 @@ mod import_names;
 // Libraries, plugins and fuzz targets, with their drivers.
 pub mod library;
 
-pub use self::adapter::adapter_end;
+pub use self::adapter::{adapter_end, adapter_memory_end};
 pub use self::component::link;
 pub use self::error::{INSTANCES_MAX, LinkError, NESTING_MAX, REPEATED_BYTES_MAX};
 pub use self::import_names::restore_import_names;

@@ -12,7 +12,7 @@ use wasm_encoder::{BlockType, FuncType, InstructionSink, MemorySection, MemoryTy
 use super::error::{LinkError, LinkResult, LinkStop, Linkage};
 use super::output::LinkedModule;
 
-const PAGE_BYTES: u32 = 65_536;
+pub const PAGE_BYTES: u32 = 65_536;
 /// One page less than 4 GiB, so that the highest address is out of bounds. That address replaces
 /// each one that would wrap around.
 const PAGES_MAX: u64 = 65_535;

@@ -46,6 +46,6 @@ pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
 pub use self::recheck::{other_job, recheck, rerun};
 pub use self::result::verify_result;
 pub use self::series::JobSeries;
-pub use self::symbols::source_files;
+pub use self::symbols::source_places;
 pub use self::verifier::Verifier;
 pub use compute_sandbox::examine::FileChange;

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::HashMap;
+use std::ops::Range;
 
 use addr2line::gimli::{self, Dwarf, EndianSlice, LittleEndian};
 use addr2line::{Context, Location};
@@ -30,7 +31,7 @@ pub struct ModuleSymbols<'a> {
     functions: Vec<(u32, Option<String>)>,
     /// For each body; empty if the lowering or the linker has moved the code.
     origins: Vec<Vec<CodeOrigin>>,
-    metered_body_ends: Vec<usize>,
+    metered_bodies: Vec<Range<usize>>,
     layout: CodeLayout<'a>,
     /// For a linked component, the index behind the functions of the WASI adapter.
     adapter_end: Option<u32>,
@@ -40,7 +41,7 @@ pub struct ModuleSymbols<'a> {
 struct CodeLayout<'a> {
     /// Offset of the code section's content, from which the addresses of DWARF count.
     code_start: usize,
-    body_ends: Vec<usize>,
+    bodies: Vec<Range<usize>>,
     custom_sections: HashMap<&'a str, &'a [u8]>,
 }
 
@@ -70,7 +71,7 @@ impl<'a> ModuleSymbols<'a> {
         }
         Ok(Self {
             functions: functions(wasm),
-            metered_body_ends: CodeLayout::of(&metered).body_ends,
+            metered_bodies: CodeLayout::of(&metered).bodies,
             layout: CodeLayout::of(wasm),
             metered,
             origins,
@@ -133,7 +134,7 @@ impl<'a> ModuleSymbols<'a> {
 
     fn original_offset(&self, body: usize, metered_offset: usize) -> Option<u32> {
         let origins = self.origins.get(body)?;
-        let bytes_to_end = self.metered_body_ends.get(body)?.checked_sub(metered_offset)?;
+        let bytes_to_end = self.metered_bodies.get(body)?.end.checked_sub(metered_offset)?;
         let begun = origins.partition_point(|it| it.bytes_to_end as usize >= bytes_to_end);
         Some(origins.get(begun.saturating_sub(1))?.offset)
     }
@@ -179,7 +180,7 @@ impl<'a> CodeLayout<'a> {
         for payload in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
             match payload {
                 Payload::CodeSectionStart { range, .. } => layout.code_start = range.start,
-                Payload::CodeSectionEntry(body) => layout.body_ends.push(body.range().end),
+                Payload::CodeSectionEntry(body) => layout.bodies.push(body.range()),
                 Payload::CustomSection(section) => {
                     layout.custom_sections.insert(section.name(), section.data());
                 }
@@ -198,15 +199,18 @@ impl<'a> CodeLayout<'a> {
     }
 }
 
-/// Returns the source file of each function with a body, if DWARF has it.
-pub fn source_files(wasm: &[u8]) -> Vec<Option<String>> {
+/// Returns the file and line at which each function with a body begins, if DWARF has them.
+pub fn source_places(wasm: &[u8]) -> Vec<Option<String>> {
     let layout = CodeLayout::of(wasm);
     let info = layout.debug_info();
-    let file = |end: &usize| {
-        let last = end.checked_sub(layout.code_start + 1)?;
-        Some(info.as_ref()?.find_location(last as u64).ok()??.file?.to_owned())
+    let place = |body: &Range<usize>| {
+        let [start, end] = [body.start, body.end].map(|it| (it - layout.code_start) as u64);
+        let (first, ..) = info.as_ref()?.find_location_range(start, end).ok()?.next()?;
+        // The first code may be of an inlined function.
+        let mut frames = info.as_ref()?.find_frames(first.max(start)).skip_all_loads().ok()?;
+        location_text(std::iter::from_fn(|| frames.next().ok()?).last()?.location?)
     };
-    layout.body_ends.iter().map(file).collect()
+    layout.bodies.iter().map(place).collect()
 }
 
 /// The lines of a backtrace, in which each stretch of Rust's standard library is one.

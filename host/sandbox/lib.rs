@@ -172,7 +172,7 @@ pub mod examine {
     pub use super::reference::ReferenceRuns;
     pub use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotMemory, snapshot_file};
     pub use super::timeout_log::with_timeout_log;
-    pub use compute_world::component::adapter_end;
+    pub use compute_world::component::{adapter_end, adapter_memory_end};
     pub use compute_world::gate::{SectionBytes, functions};
     pub use compute_world::remarks::UNKEPT_FILES;
     pub use compute_world::run::{GuestEnd, LastState, MeteredFrame};

@@ -73,13 +73,15 @@ impl<'a> SearchCampaign<'a> {
     }
 
     /// Runs inputs as they are. The user's have the limits of the job, and set those of all others.
-    pub fn add_seeds(
+    /// Returns those that the search cannot judge, because they were stopped or not read.
+    pub fn add_seeds<'b>(
         &mut self,
         pool: &mut SearchPool,
-        seeds: &[ComparedInput],
+        seeds: &'b [ComparedInput],
         are_users: bool,
         is_ended: &dyn Fn() -> bool,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<Vec<&'b ComparedInput>> {
+        let mut unjudged = Vec::new();
         let context = |seed: &ComparedInput| {
             format!("cannot record the coverage of `{}`", seed.file.source.display())
         };
@@ -94,6 +96,9 @@ impl<'a> SearchCampaign<'a> {
                 pool.submit(task);
             }
             let Some(reply) = pool.next(is_ended).with_context(|| context(oldest))? else { break };
+            if reply.tally.stopped > 0 || reply.tally.unread > 0 {
+                unjudged.push(oldest);
+            }
             for proposal in reply.proposals {
                 if are_users {
                     self.seed_bytes = self.seed_bytes.max(proposal.input.bytes.len());
@@ -104,7 +109,7 @@ impl<'a> SearchCampaign<'a> {
                 self.corpus.merge(proposal, are_users)?;
             }
         }
-        Ok(())
+        Ok(unjudged)
     }
 
     /// Merges the next task of a search of so many `inputs`. Returns `false` at its end.
@@ -131,6 +136,7 @@ impl<'a> SearchCampaign<'a> {
         self.report.tally.add(reply.tally);
         self.gas = self.gas.saturating_add(reply.gas);
         reply.proposals.into_iter().try_for_each(|proposal| self.corpus.merge(proposal, false))?;
+        reply.causes.iter().for_each(|(cause, count)| self.corpus.count_mutations(cause, *count));
         Ok(true)
     }
 

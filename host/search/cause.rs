@@ -4,7 +4,7 @@
 
 use std::collections::BTreeSet;
 
-use compute_compare::RunClass;
+use compute_compare::{COSTLY, RunClass};
 use serde::{Deserialize, Serialize};
 
 use crate::code_map::BlockSet;
@@ -17,6 +17,8 @@ pub enum FindingKind {
     Difference,
     /// A guest has met a limit of the search, or of its job.
     Costly,
+    /// A guest's result depends on the seed or the time.
+    Dependence,
 }
 
 impl FindingKind {
@@ -32,7 +34,8 @@ impl FindingKind {
         match self {
             Self::Trap => "trap",
             Self::Difference => "difference",
-            Self::Costly => "costly",
+            Self::Costly => COSTLY,
+            Self::Dependence => "dependence",
         }
     }
 }
@@ -41,12 +44,38 @@ impl FindingKind {
 pub struct FindingCause {
     pub kind: FindingKind,
     /// The outcome of each guest that has trapped, was stopped, or for a difference has rejected
-    /// the input.
+    /// the input while another has not.
     pub outcomes: Vec<Option<String>>,
     /// The block of a trap, or the first of the function in which a stopped run was most.
     pub place: Option<u32>,
     /// The turning block of each guest that has one.
     pub turning_blocks: Vec<u32>,
+    /// For a difference without any, that of each output and the next guest's.
+    pub contrasts: Vec<OutputContrast>,
+}
+
+/// The way in which two outputs differ.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum OutputContrast {
+    /// Whether the first sorts before the second. That tells a wrong `true` from a wrong `false`.
+    Order(bool),
+    Number,
+    /// The first bytes that differ. All beyond ASCII count as one.
+    Bytes([Option<u8>; 2]),
+}
+
+impl OutputContrast {
+    /// A narrow contrast may split one fault into many causes, but excuses few other faults.
+    pub fn of(one: &[u8], other: &[u8], is_narrow: bool) -> Self {
+        let equal = one.iter().zip(other).take_while(|(one, other)| one == other).count();
+        let bytes = [one, other].map(|output| output.get(equal).map(|byte| *byte.min(&0x80)));
+        let digits = bytes.iter().flatten().filter(|byte| byte.is_ascii_digit()).count();
+        match (digits, one[..equal].last()) {
+            _ if !is_narrow => Self::Order(one < other),
+            (2, _) | (1, Some(b'0'..=b'9')) => Self::Number,
+            _ => Self::Bytes(bytes),
+        }
+    }
 }
 
 /// The blocks of the inputs that are not suspect, and the costly causes so far.
@@ -66,17 +95,15 @@ impl UsualPaths {
         }
     }
 
-    /// A wrong result does not show if the input is rejected later, but a trap or a stop does.
-    pub fn is_rare(&self, block: u32, kind: FindingKind) -> bool {
-        match kind {
-            FindingKind::Difference => !self.answered.contains(block),
-            _ => !self.answered.contains(block) && !self.rejected.contains(block),
-        }
+    /// A wrong answer does not show if the input is rejected later, but a trap or a stop does.
+    pub fn is_rare(&self, block: u32, is_of_answer: bool) -> bool {
+        !self.answered.contains(block) && (is_of_answer || !self.rejected.contains(block))
     }
 
     /// Returns whether a cause is still what it was.
     pub fn confirms(&self, cause: &FindingCause) -> bool {
-        cause.turning_blocks.iter().all(|block| self.is_rare(*block, cause.kind))
+        let is_difference = cause.kind == FindingKind::Difference;
+        cause.turning_blocks.iter().all(|block| self.is_rare(*block, is_difference))
     }
 }
 

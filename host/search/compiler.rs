@@ -8,7 +8,7 @@ use compute_sandbox::isolation::CodeFile;
 use compute_sandbox::worker::{self, Bounds, ProcessPurpose};
 use compute_sandbox::{Admitted, CodeTier, CompileEngine, GateLimits, meter};
 
-use crate::code_map::MappedFunction;
+use crate::code_map::GuestMap;
 use crate::messages::{SearchChild, own_socket, receive, send};
 use crate::probes::instrument;
 
@@ -16,17 +16,17 @@ pub const COMMAND: &str = "compile-with-probes";
 
 const BOUNDS: Bounds = Bounds { cpu_seconds: 1_800, memory_bytes: 12 << 30 };
 
-type ProbedCode = (Vec<u8>, Vec<MappedFunction>);
+type ProbedCode = (Vec<u8>, GuestMap);
 
-pub fn compile(guest: &NamedGuest) -> anyhow::Result<(CodeFile, Vec<MappedFunction>)> {
+pub fn compile(guest: &NamedGuest) -> anyhow::Result<(CodeFile, GuestMap)> {
     let compiled = SearchChild::start(COMMAND)?.exchange(|socket| {
         send(&socket, &guest.wasm())?;
         receive::<Result<ProbedCode, String>>(&socket)
     });
     let compiled = compiled.and_then(|result| result.map_err(anyhow::Error::msg));
-    let (code, functions) =
+    let (code, map) =
         compiled.with_context(|| format!("cannot compile {} for coverage", guest.name))?;
-    Ok((CodeFile::new(&code[..], CodeTier::Optimised)?, functions))
+    Ok((CodeFile::new(&code[..], CodeTier::Optimised)?, map))
 }
 
 pub fn serve() -> io::Result<()> {
@@ -44,5 +44,5 @@ pub fn compile_with_probes(engine: &CompileEngine, wasm: &[u8]) -> anyhow::Resul
     let lowered = admitted.lowered();
     let plain = meter::lower(&lowered)?.map_or(lowered, Into::into);
     let (probed, blocks) = instrument(&plain)?;
-    Ok((engine.compile(&probed)?, MappedFunction::all_of(wasm, &plain, &blocks)?))
+    Ok((engine.compile(&probed)?, GuestMap::of(wasm, &plain, blocks)?))
 }

@@ -9,7 +9,7 @@ use fastrand::Rng;
 use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::code_map::{BlockSet, CodeMap};
 use crate::features::{CoverageFeature, InputStatus};
-use crate::messages::{InputProposal, NumberedInput};
+use crate::messages::{InputProposal, MutationCount, NumberedInput, SuspectGroup};
 
 /// Limit on the bytes of all kept inputs.
 const BYTES_MAX: usize = 2 << 30;
@@ -31,7 +31,7 @@ const FIRST_ANSWER_INPUTS: u64 = 1_600;
 
 pub struct KeptInput {
     pub input: NumberedInput,
-    pub status: InputStatus,
+    status: InputStatus,
     /// `None` if a guest was stopped.
     pub gas: Option<u64>,
     /// A user's seed has more structure than the shortest inputs, so it stays.
@@ -46,6 +46,15 @@ pub struct KeptInput {
 }
 
 impl KeptInput {
+    pub fn is_suspect(&self) -> bool {
+        self.status == InputStatus::Suspect
+    }
+
+    /// Returns whether it is the shortest input for some feature.
+    pub fn is_needed(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// Stride scheduling: each input gets a share of the gas, by the weight of its best feature.
     fn update_due(&mut self) {
         let least = if self.is_pinned { BLOCK_WEIGHT } else { 1 };
@@ -69,8 +78,9 @@ pub struct SearchCorpus<'a> {
     slots: Vec<Option<KeptInput>>,
     holders: BTreeMap<CoverageFeature, FeatureHolder>,
     bytes: usize,
-    /// The number of each is that of the first input with its cause.
-    pub suspects: BTreeMap<FindingCause, (SuspectRank, NumberedInput)>,
+    pub suspects: BTreeMap<FindingCause, (SuspectRank, SuspectGroup)>,
+    /// Whether a cause has found no room there.
+    pub has_lost_causes: bool,
     /// The input with the most gas that no limit has stopped.
     pub costliest: (u64, Vec<u8>),
     pub usual: UsualPaths,
@@ -85,19 +95,26 @@ impl<'a> SearchCorpus<'a> {
             holders: BTreeMap::new(),
             bytes: 0,
             suspects: BTreeMap::new(),
+            has_lost_causes: false,
             costliest: (0, Vec::new()),
             usual: UsualPaths::default(),
             reached: BlockSet::default(),
         }
     }
 
-    /// Returns the inputs that no limit has stopped, and that have a wanted status.
-    pub fn shortest_first(&self, is_wanted: impl Fn(InputStatus) -> bool) -> Vec<NumberedInput> {
-        let kept =
-            self.slots.iter().flatten().filter(|it| it.gas.is_some() && is_wanted(it.status));
+    /// Returns the wanted inputs that no limit has stopped.
+    pub fn shortest_first(&self, is_wanted: impl Fn(&KeptInput) -> bool) -> Vec<NumberedInput> {
+        let kept = self.slots.iter().flatten().filter(|it| it.gas.is_some() && is_wanted(it));
         let mut inputs: Vec<_> = kept.map(|it| it.input.clone()).collect();
         inputs.sort_by_key(|input| input.bytes.len());
         inputs
+    }
+
+    pub fn count_mutations(&mut self, cause: &FindingCause, all: u64) {
+        if let Some((_, group)) = self.suspects.get_mut(cause) {
+            let stopped = if cause.kind == FindingKind::Costly { all } else { 0 };
+            group.mutations.add(MutationCount { all, stopped });
+        }
     }
 
     pub fn merge(&mut self, proposal: InputProposal, is_users: bool) -> anyhow::Result<()> {
@@ -147,7 +164,7 @@ impl<'a> SearchCorpus<'a> {
     fn add_suspect(&mut self, cause: FindingCause, rank: SuspectRank, input: &NumberedInput) {
         let has_room = self.suspects.len() < CAUSES_MAX;
         match self.suspects.get_mut(&cause) {
-            Some((best, kept)) if rank < *best => {
+            Some((best, SuspectGroup { example: kept, .. })) if rank < *best => {
                 self.bytes = self.bytes + input.bytes.len() - kept.bytes.len();
                 *best = rank;
                 kept.bytes.clone_from(&input.bytes);
@@ -157,9 +174,16 @@ impl<'a> SearchCorpus<'a> {
                     .costly
                     .extend((cause.kind == FindingKind::Costly).then(|| cause.clone()));
                 self.bytes += input.bytes.len();
-                self.suspects.insert(cause, (rank, input.clone()));
+                let group = SuspectGroup {
+                    cause: cause.clone(),
+                    example: input.clone(),
+                    mutations: MutationCount::default(),
+                    is_accepted: false,
+                };
+                self.suspects.insert(cause, (rank, group));
             }
-            _ => {}
+            None => self.has_lost_causes = true,
+            Some(_) => {}
         }
     }
 

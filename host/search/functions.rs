@@ -1,7 +1,8 @@
 //! The names of a guest's functions, and which of them its toolchain has added.
 
-use compute_rerun::source_files;
+use compute_rerun::source_places;
 use compute_sandbox::examine::{adapter_end, demangle, functions};
+use serde::{Deserialize, Serialize};
 
 /// The crates of Rust's standard library, and the namespaces of that of C++.
 const LIBRARY_ROOTS: [&str; 13] = [
@@ -26,8 +27,24 @@ const LIBRARY_PREFIXES: [&str; 5] = ["__", "~lib/", "runtime.", "internal_", "sy
 /// Parts of the paths of C libraries.
 const LIBRARY_PATHS: [&str; 4] = ["wasisdk:", "libc-top-half", "libc-bottom-half", "/libc/"];
 
-/// Returns the name of each function with a body, and whether it is the author's.
-pub fn named_functions(wasm: &[u8]) -> Vec<(String, bool)> {
+/// Parts of the paths of Zig's libraries, which `zig cc` links too.
+const ZIG_PATHS: [&str; 3] = ["/lib/std/", "/lib/c/", "/lib/compiler_rt"];
+
+/// The names that toolchains give to the `main` of C.
+const MAIN_NAMES: [&str; 3] = ["__main_void", "__main_argc_argv", "__original_main"];
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct NamedFunction {
+    /// The name, or else the index.
+    pub name: String,
+    pub has_name: bool,
+    /// The file and line of its beginning.
+    pub source: Option<String>,
+    pub is_authors: bool,
+}
+
+/// Returns each function with a body.
+pub fn named_functions(wasm: &[u8]) -> Vec<NamedFunction> {
     let adapter_end = adapter_end(wasm).unwrap_or(0);
     let symbols = functions(wasm).into_iter();
     let names: Vec<_> = symbols.map(|(index, it)| (index, it.as_deref().map(demangle))).collect();
@@ -36,18 +53,23 @@ pub fn named_functions(wasm: &[u8]) -> Vec<(String, bool)> {
     // Rust's `std` brings a C library, whose names have no namespace.
     let has_rust_main = known().any(|name| name.starts_with("std::rt::"));
     let mut named = Vec::new();
-    for ((index, name), file) in names.into_iter().zip(source_files(wasm)) {
+    for ((index, name), source) in names.into_iter().zip(source_places(wasm)) {
         let is_added = match name.as_deref().map(|name| (name, root_of(name))) {
             _ if index < adapter_end => true,
             None => adapter_end > 0 && has_names,
             Some((_, Some(root))) => LIBRARY_ROOTS.contains(&root) || root.starts_with("__"),
             Some((name, None)) => {
+                let has_prefix = LIBRARY_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
+                let file = source.as_deref().unwrap_or_default();
                 has_rust_main
-                    || LIBRARY_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
-                    || file.is_some_and(|file| LIBRARY_PATHS.iter().any(|it| file.contains(it)))
+                    || has_prefix && !MAIN_NAMES.contains(&name)
+                    || LIBRARY_PATHS.iter().any(|path| file.contains(path))
+                    || file.contains(".zig") && ZIG_PATHS.iter().any(|path| file.contains(path))
             }
         };
-        named.push((name.unwrap_or_else(|| format!("function {index}")), !is_added));
+        let has_name = name.is_some();
+        let name = name.unwrap_or_else(|| format!("function {index}"));
+        named.push(NamedFunction { name, has_name, source, is_authors: !is_added });
     }
     named
 }

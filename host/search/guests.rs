@@ -11,6 +11,9 @@ use crate::messages::{InputTally, WorkerSetup};
 use crate::probes::ProbeMemory;
 use crate::trial::{ProbedRun, ProbedTrial};
 
+/// The part of an output that a cause depends on.
+const OUTPUT_BYTES_MAX: usize = 16 << 10;
+
 pub struct ProbedGuests<'a> {
     pub setup: &'a WorkerSetup,
     pub jobs: &'a [EngineJob],
@@ -22,16 +25,16 @@ pub struct ProbedGuests<'a> {
 
 impl ProbedGuests<'_> {
     pub fn run(&mut self, input: &[u8], gas_max: Option<&[u64]>) -> ProbedTrial {
-        self.run_and_read(input, gas_max, |_| {})
+        self.run_and_read(input, gas_max, |_, _| {})
     }
 
     pub fn run_and_read(
         &mut self,
         input: &[u8],
         gas_max: Option<&[u64]>,
-        mut read: impl FnMut(ProbeMemory<'_>),
+        mut read: impl FnMut(usize, ProbeMemory<'_>),
     ) -> ProbedTrial {
-        let WorkerSetup { map, rules } = self.setup;
+        let WorkerSetup { map, rules, .. } = self.setup;
         let mut visits = Vec::with_capacity(map.blocks.len() / 4);
         let mut runs = Vec::new();
         let mut results = Vec::new();
@@ -40,7 +43,7 @@ impl ProbedGuests<'_> {
         for (index, (job, program)) in self.jobs.iter().zip(&self.programs).enumerate() {
             let first_block = map.guests[index].start;
             let first_visit = visits.len();
-            let mut outcome = "";
+            let (mut outcome, mut output) = ("", Vec::new());
             let execute = |mut invocation: Invocation| {
                 if let Some(gas_max) = gas_max {
                     invocation.limits.gas = invocation.limits.gas.min(gas_max[index]);
@@ -50,11 +53,12 @@ impl ProbedGuests<'_> {
                 let end = program.run(invocation, &mut |memory| {
                     let own = ProbeMemory(memory).visits();
                     visits.extend(own.map(|(block, count)| (first_block + block, count)));
-                    read(ProbeMemory(memory));
+                    read(index, ProbeMemory(memory));
                 });
                 let end = end.map_err(|error| EngineResult::of_error(&error))?;
                 total_gas = total_gas.saturating_add(end.usage.gas);
                 outcome = end.outcome.code().0;
+                output = end.output[..end.output.len().min(OUTPUT_BYTES_MAX)].to_vec();
                 if !rules.is_answer(end.outcome) {
                     complaint.extend_from_slice(&end.log);
                 }
@@ -69,7 +73,7 @@ impl ProbedGuests<'_> {
             }
             let gas = result.as_ref().ok().and_then(|result| result.gas);
             let class = RunClass::of(&result, rules);
-            runs.push(ProbedRun { class, outcome, gas, visits: first_visit..visits.len() });
+            runs.push(ProbedRun { class, outcome, gas, output, visits: first_visit..visits.len() });
             results.push(result);
         }
         let judgement = Judgement::of(&results, rules);

@@ -4,14 +4,17 @@
 //! `corpus`, and each confined `worker` runs their `mutation`s. `triage` leaves one short input for
 //! each `cause`, which the ordinary comparison then judges. The modules are in reading order.
 
+mod branches;
 mod probes;
 mod strings;
 mod functions;
+mod function_code;
 mod code_map;
 mod features;
 mod cause;
 mod operands;
 mod mutation;
+mod arguments;
 mod messages;
 mod compiler;
 mod trial;
@@ -22,12 +25,12 @@ mod pool;
 mod corpus;
 mod coverage;
 mod report;
-mod scripts;
+mod screening;
 mod campaign;
 mod search;
 
 pub use self::compiler::compile_with_probes;
-pub use self::coverage::GuestCoverage;
+pub use self::coverage::SearchCoverage;
 pub use self::messages::INPUT_BYTES_MAX;
 pub use self::report::{SearchEnd, SearchReport};
 pub use self::search::{InputSearch, SearchOptions};

@@ -1,5 +1,6 @@
 //! Messages between the search and its child processes: frames of postcard on one socket.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufWriter};
 use std::os::fd::AsFd as _;
@@ -27,6 +28,10 @@ const MESSAGE_BYTES_MAX: u64 = 2 << 30;
 pub struct WorkerSetup {
     pub map: CodeMap,
     pub rules: ComparisonRules,
+    /// Whether a finding may be accepted, and so must stand for no other fault.
+    pub has_narrow_causes: bool,
+    /// The functions that the first guest exports as a component.
+    pub signatures: Vec<String>,
 }
 
 /// All that decides a worker's result is in its task.
@@ -42,8 +47,32 @@ pub struct SearchTask {
 pub enum SearchWork {
     Run(Vec<u8>),
     Mutate(MutationBatch),
-    /// The reply has one input for each cause among these.
-    Triage(Vec<NumberedInput>),
+    Triage { accepted: Vec<Vec<u8>>, suspects: Vec<SuspectGroup> },
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub struct MutationCount {
+    pub all: u64,
+    /// Those among them that a limit has stopped.
+    pub stopped: u64,
+}
+
+impl MutationCount {
+    pub const fn add(&mut self, more: Self) {
+        self.all = self.all.saturating_add(more.all);
+        self.stopped = self.stopped.saturating_add(more.stopped);
+    }
+}
+
+/// The inputs that have one cause.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct SuspectGroup {
+    pub cause: FindingCause,
+    /// The best input, with the number of the first.
+    pub example: NumberedInput,
+    pub mutations: MutationCount,
+    /// Whether the example is an accepted finding.
+    pub is_accepted: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -69,6 +98,10 @@ pub struct SearchReply {
     pub tally: InputTally,
     pub gas: u64,
     pub proposals: Vec<InputProposal>,
+    /// The number of mutations with each cause.
+    pub causes: BTreeMap<FindingCause, u64>,
+    /// The result of triage.
+    pub groups: Vec<SuspectGroup>,
     pub failure: Option<String>,
 }
 

@@ -19,6 +19,8 @@ pub struct InputMutator<'a> {
     pub hints: OperandHints,
     /// The strings that the parent's blocks name.
     pub strings: Vec<&'a [u8]>,
+    /// The encodings of the data that differ between the guests, by form.
+    pub changed_data: &'a [Vec<Vec<u8>>],
     pub bytes_max: usize,
 }
 
@@ -46,7 +48,7 @@ impl InputMutator<'_> {
     }
 
     /// Returns `None` if the chosen mutation does not apply.
-    fn mutate(&mut self, input: &mut Vec<u8>) -> Option<()> {
+    pub fn mutate(&mut self, input: &mut Vec<u8>) -> Option<()> {
         let part = self.part_of(input);
         let at = self.position_in(input);
         let (place, new) = match self.rng.u8(..32) {
@@ -74,7 +76,7 @@ impl InputMutator<'_> {
     }
 
     fn piece(&mut self, input: &[u8]) -> Option<Vec<u8>> {
-        Some(match self.rng.u8(..24) {
+        Some(match self.rng.u8(..if self.changed_data.is_empty() { 24 } else { 27 }) {
             0 => vec![self.rng.u8(..)],
             1..5 => vec![self.rng.u8(..0x80)],
             5 | 6 => vec![*self.rng.choice(b" \t\n\r")?],
@@ -93,9 +95,13 @@ impl InputMutator<'_> {
                 string[..string.len().min(self.rng.usize(1..4 * string.len() + 2))].to_vec()
             }
             16..19 => input[self.part_of(input)].to_vec(),
-            _ => {
+            19..24 => {
                 let donor = self.rng.choice(self.donors)?;
                 donor[self.part_of(donor)].to_vec()
+            }
+            _ => {
+                let form = self.rng.choice(self.changed_data)?;
+                self.rng.choice(form)?.clone()
             }
         })
     }
@@ -105,7 +111,7 @@ impl InputMutator<'_> {
     }
 
     /// Returns an integer near a power of 2 or 10, most often near 0 or the limit of a type.
-    fn number(&mut self) -> i128 {
+    pub fn number(&mut self) -> i128 {
         let round = match self.rng.u8(..9) {
             0 => 1 << self.rng.u32(..=64),
             1 => 10_i128.pow(self.rng.u32(..=20)),
@@ -174,6 +180,7 @@ mod tests {
                     &[b"\x01b"],
                 ),
                 strings: vec![b"", b"key"],
+                changed_data: &[vec![b"\xc3\xa4".to_vec()]],
                 bytes_max,
             };
             let input = mutator.next_input();

@@ -86,6 +86,15 @@ impl OperandForm {
     }
 }
 
+/// Returns the encodings of `words`, in one list for each form that has any.
+pub fn encodings_of(words: &[u32]) -> Vec<Vec<Vec<u8>>> {
+    let forms = OperandForm::OTHERS.into_iter().chain([OperandForm::LittleEndian]);
+    let in_form = |form: OperandForm| {
+        Vec::from_iter(words.iter().filter_map(|it| Some(form.replacement([(*it).into(); 2])?.to)))
+    };
+    forms.map(in_form).filter(|encodings| !encodings.is_empty()).collect()
+}
+
 /// Returns the bytes that an integer has without its extension by zeros or by its sign.
 fn width_of(value: u64) -> usize {
     let extension = value.leading_zeros().max(value.leading_ones().saturating_sub(1));

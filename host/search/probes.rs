@@ -1,8 +1,9 @@
 //! Probes: code that records the basic blocks and the comparisons of a run, in a second memory.
 //! They are inserted after metering, so they cost no gas.
 //!
-//! The memory begins with two hash tables of pairs of operands. Records of two `u32` follow: record
-//! `n` has the count of block `n`, and 1 plus the `n`th distinct block that the run has reached.
+//! The memory begins with three hash tables of pairs of operands. Records of two `u32` follow:
+//! record `n` has the count of block `n`, and 1 plus the `n`th distinct block that the run has
+//! reached.
 
 use anyhow::Context as _;
 use compute_sandbox::examine::PROBE_MEMORY;
@@ -13,6 +14,8 @@ use wasm_encoder::{
     InstructionSink, MemArg, MemorySection, MemoryType, Module, RawSection, ValType,
 };
 use wasmparser::{BinaryReader, FunctionBody, Operator, OperatorsReader, Parser, Payload};
+
+use crate::branches::{BranchCases, CaseReader};
 
 const PAGE_BYTES: u64 = 1 << 16;
 const PAIR_BYTES: usize = 16;
@@ -31,7 +34,9 @@ pub struct OperandTable {
 impl OperandTable {
     /// Those of `xor`, by which compilers compare the words of a string without a branch.
     pub const WORDS: Self = Self { start: 0, slot_bits: 8 };
-    pub const TESTS: Self = Self { start: Self::WORDS.end(), slot_bits: 10 };
+    /// The index of a `br_table`, and the complement of its block.
+    pub const BRANCHES: Self = Self { start: Self::WORDS.end(), slot_bits: 7 };
+    pub const TESTS: Self = Self { start: Self::BRANCHES.end(), slot_bits: 10 };
 
     const fn end(self) -> usize {
         self.start + (PAIR_BYTES << self.slot_bits)
@@ -61,12 +66,12 @@ impl ProbeMemory<'_> {
     }
 }
 
+#[derive(Default)]
 pub struct ProbedBlock {
     /// The index among the functions with a body.
     pub body: u32,
-    /// The first byte of each operator.
-    pub opcodes: Vec<u8>,
     pub constants: Vec<u32>,
+    pub cases: BranchCases,
 }
 
 /// Meters a module that needs no lowering, and adds the probes.
@@ -177,7 +182,8 @@ impl ProbeWriter<'_> {
         let start = origins.first().map_or(0, |first| first.offset as usize);
         let mut operators = OperatorsReader::new(BinaryReader::new(&self.wasm[start..], start));
         let mut previous = None;
-        for (at, origin) in origins.iter().enumerate() {
+        let mut case_reader = CaseReader::default();
+        for at in 0..origins.len() {
             let operator = operators.read()?;
             let metered;
             (metered, rest) = rest.split_at(
@@ -187,17 +193,23 @@ impl ProbeWriter<'_> {
             if !metered.is_empty() {
                 if begins_block(previous.as_ref(), &operator) {
                     self.count_block(&mut function.instructions());
-                    self.blocks.push(ProbedBlock {
-                        body: index,
-                        opcodes: vec![],
-                        constants: vec![],
-                    });
+                    self.blocks.push(ProbedBlock { body: index, ..ProbedBlock::default() });
                 }
                 if let Some(ty) = compared_type(previous.as_ref(), &operator) {
-                    self.record_operands(&mut function.instructions(), &operator, ty);
+                    let is_xor = matches!(operator, Operator::I32Xor | Operator::I64Xor);
+                    let table = if is_xor { OperandTable::WORDS } else { OperandTable::TESTS };
+                    self.record_operands(&mut function.instructions(), table, ty);
+                }
+                if matches!(operator, Operator::BrTable { .. }) {
+                    let mut to = function.instructions();
+                    to.i32_const(!(self.blocks.len() as i32 - 1));
+                    self.record_operands(&mut to, OperandTable::BRANCHES, ValType::I32);
+                    to.drop();
                 }
                 let block = self.blocks.last_mut().context("a body begins with dead code")?;
-                block.opcodes.push(self.wasm[origin.offset as usize]);
+                if let Some(cases) = case_reader.read(previous.as_ref(), &operator)? {
+                    block.cases = cases;
+                }
                 if let Operator::I32Const { value } = operator {
                     block.constants.push(value.cast_unsigned());
                 }
@@ -223,9 +235,7 @@ impl ProbeWriter<'_> {
     }
 
     /// Stores the two top operands in the slot of their hash, and leaves them on the stack.
-    fn record_operands(&self, to: &mut InstructionSink<'_>, of: &Operator<'_>, ty: ValType) {
-        let is_xor = matches!(of, Operator::I32Xor | Operator::I64Xor);
-        let table = if is_xor { OperandTable::WORDS } else { OperandTable::TESTS };
+    fn record_operands(&self, to: &mut InstructionSink<'_>, table: OperandTable, ty: ValType) {
         let [slot, left, right] = [0, 1, 2].map(|local| self.scratch + local);
         for operand in [right, left] {
             if ty == ValType::I32 {

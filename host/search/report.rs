@@ -2,23 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-use compute_compare::{ComparedInput, Comparison, ComparisonReport, SearchTotals};
+use compute_compare::{
+    ComparedInput, Comparison, ComparisonReport, RecordedResults, SearchTotals, content_digits,
+};
 use compute_files::inputs::InputFile;
 use compute_interface::figures::{count, counted};
 use compute_layout::Verdict;
-use compute_sandbox::digest::Digest;
 use serde::Serialize;
 
 use crate::cause::FindingKind;
-use crate::messages::{INPUT_BYTES_MAX, InputTally, NumberedInput};
+use crate::messages::{INPUT_BYTES_MAX, InputTally, MutationCount, NumberedInput};
 
 /// Limit on the findings that are saved and explained.
 const FINDINGS_MAX: usize = 10;
 
 const QUOTED_BYTES_MAX: usize = 60;
-
-/// Hexadecimal digits of the digest in the name of a file.
-const NAME_DIGITS: usize = 12;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -44,9 +42,14 @@ pub struct SearchReport {
     pub(crate) on_scripts: Option<u64>,
     pub findings: Vec<SearchFinding>,
     omitted_findings: u64,
+    /// The mutations that have the cause of an accepted finding.
+    pub(crate) excused: MutationCount,
     /// The inputs of the corpus that are not suspect, the shortest first.
     #[serde(skip)]
     pub kept: Vec<NumberedInput>,
+    /// The shortest input for each feature, suspect or not.
+    #[serde(skip)]
+    pub minimal: Vec<NumberedInput>,
     #[serde(skip)]
     pub failure: Option<anyhow::Error>,
     /// That of the first seed.
@@ -56,19 +59,17 @@ pub struct SearchReport {
 
 #[derive(Serialize)]
 pub struct SearchFinding {
-    kind: FindingKind,
+    pub(crate) kind: FindingKind,
     #[serde(serialize_with = "as_text")]
     pub path: PathBuf,
     /// The number of the first input with its cause; 0 for a seed or a file of the corpus.
     pub(crate) found_at: u64,
+    /// The number of mutations with its cause, or of the kept inputs with its symptom.
+    pub(crate) inputs: u64,
     /// The function in which a costly run was most.
-    function: Option<String>,
+    pub(crate) function: Option<String>,
     #[serde(skip)]
     pub bytes: Vec<u8>,
-}
-
-fn digits_of(content: &[u8]) -> String {
-    Digest::of(content).to_string()[..NAME_DIGITS].to_owned()
 }
 
 fn as_text<S: serde::Serializer>(path: &Path, to: S) -> Result<S::Ok, S::Error> {
@@ -80,27 +81,27 @@ impl SearchReport {
         Self { seed, ..Self::default() }
     }
 
-    /// Returns the name of an input's file, which follows from its content.
-    pub fn file_name(&self, prefix: &str, bytes: &[u8]) -> PathBuf {
-        PathBuf::from(format!("{prefix}{}", digits_of(bytes))).with_extension(&self.extension)
+    /// Returns the name of a kept input's file, which follows from its content.
+    pub fn file_name(&self, bytes: &[u8]) -> PathBuf {
+        PathBuf::from(content_digits(bytes)).with_extension(&self.extension)
     }
 
-    /// Returns whether an input has such a name.
+    /// Returns whether an input has the name of a kept input or of a finding.
     pub fn has_saved(input: &ComparedInput) -> bool {
-        let stem = input.file.source.file_stem().unwrap_or_default().to_string_lossy();
-        input.read(INPUT_BYTES_MAX).is_ok_and(|bytes| stem.ends_with(&digits_of(&bytes)))
+        let content = input.read(INPUT_BYTES_MAX);
+        content.is_ok_and(|it| RecordedResults::of(input, &it) != RecordedResults::Unnamed)
     }
 
     pub(crate) fn add_finding(
         &mut self,
         kind: FindingKind,
-        input: NumberedInput,
+        NumberedInput { number: found_at, bytes }: NumberedInput,
+        inputs: u64,
         function: Option<String>,
     ) {
-        let NumberedInput { number: found_at, bytes } = input;
-        let path = self.file_name(&format!("{}-", kind.name()), &bytes);
+        let path = format!("{}-{}", kind.name(), content_digits(&bytes)).into();
         if self.findings.iter().all(|other| other.bytes != bytes) {
-            self.findings.push(SearchFinding { kind, path, found_at, function, bytes });
+            self.findings.push(SearchFinding { kind, path, found_at, inputs, function, bytes });
         }
     }
 
@@ -115,17 +116,24 @@ impl SearchReport {
         self.omitted_findings = self.findings.len().saturating_sub(FINDINGS_MAX) as u64;
         self.findings.truncate(FINDINGS_MAX);
         for finding in &mut self.findings {
+            let (index, mut stem) = (comparison.inputs.len(), finding.path.display().to_string());
+            let file = InputFile::regular(&finding.path.with_extension(&self.extension));
+            comparison.inputs.push(ComparedInput::of_bytes(file, &finding.bytes));
+            if finding.kind != FindingKind::Costly {
+                stem += &format!("-{}", comparison.marks_of(index));
+            }
             // An earlier search may have had seeds with another extension.
             let mut saved = earlier.iter().map(|input| &input.file.source);
-            let saved = saved.find(|path| path.file_stem() == finding.path.file_stem());
-            finding.path = saved.cloned().unwrap_or_else(|| directory.join(&finding.path));
+            let saved = saved.find(|path| path.file_stem() == Some(stem.as_ref())).cloned();
+            finding.path =
+                saved.unwrap_or_else(|| directory.join(stem).with_extension(&self.extension));
             let file = InputFile::regular(&finding.path);
-            comparison.inputs.push(ComparedInput::of_bytes(file, &finding.bytes));
+            comparison.inputs[index] = ComparedInput::of_bytes(file, &finding.bytes);
         }
     }
 
-    pub fn has_only_costly_findings(&self) -> bool {
-        self.findings.iter().all(|finding| finding.kind == FindingKind::Costly)
+    pub fn has_difference_or_trap(&self) -> bool {
+        self.findings.iter().any(|finding| finding.kind <= FindingKind::Difference)
     }
 
     /// A failure must not cost the findings so far.
@@ -136,14 +144,16 @@ impl SearchReport {
 
     pub fn totals(&self) -> SearchTotals {
         let InputTally { answered, unread, ignored, stopped } = self.tally;
-        let compared =
-            [unread, ignored, stopped].into_iter().fold(self.inputs, u64::saturating_sub);
+        let stopped = stopped.saturating_sub(self.excused.stopped);
+        let uncompared = [unread, ignored, stopped, self.excused.all];
+        let compared = uncompared.into_iter().fold(self.inputs, u64::saturating_sub);
         SearchTotals {
             compared: self.on_scripts.unwrap_or(compared),
             // A script may reject all that the compiled guest answers.
             answered: if self.on_scripts.is_some() { 0 } else { answered },
             unread,
             stopped,
+            excused: self.excused.all,
             findings: self.findings.len(),
         }
     }
@@ -154,7 +164,8 @@ impl SearchReport {
         let mut lines = Vec::new();
         for (finding, judged) in self.findings.iter().zip(verdicts) {
             lines.push(finding.line());
-            if judged.verdict == Verdict::Agree {
+            let is_named = finding.kind == FindingKind::Dependence || judged.is_accepted();
+            if judged.verdict == Verdict::Agree && !is_named {
                 let path = finding.path.display();
                 report.warnings.push(match finding.kind {
                     FindingKind::Costly => {
@@ -203,6 +214,9 @@ impl SearchFinding {
         };
         if let Some(function) = &self.function {
             line += &format!(", in {function}");
+        }
+        if self.inputs > 1 {
+            line += &format!(", for {}", counted(self.inputs, "input"));
         }
         match self.bytes.len() {
             ..=QUOTED_BYTES_MAX => format!("{line}: \"{}\"", self.bytes.escape_ascii()),

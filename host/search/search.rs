@@ -1,22 +1,23 @@
 //! `InputSearch`: the steps of a search, from the seeds of a comparison to its findings.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::ensure;
-use compute_compare::{ComparedGuest, ComparedInput, Comparison, in_chunks};
+use anyhow::{anyhow, ensure};
+use compute_compare::{ComparedGuest, ComparedInput, Comparison, ScreeningOptions, in_chunks};
 use compute_interface::figures::{count, counted};
 use compute_rerun::{EngineJob, SliceSource};
+use compute_sandbox::ComponentSummary;
 
 use crate::campaign::SearchCampaign;
 use crate::cause::FindingKind;
 use crate::code_map::CodeMap;
 use crate::compiler::compile;
-use crate::corpus::SearchCorpus;
-use crate::coverage::GuestCoverage;
-use crate::features::InputStatus;
-use crate::messages::{INPUT_BYTES_MAX, NumberedInput, SearchWork, WorkerSetup};
+use crate::corpus::{KeptInput, SearchCorpus};
+use crate::coverage::SearchCoverage;
+use crate::messages::{INPUT_BYTES_MAX, SearchWork, SuspectGroup, WorkerSetup};
 use crate::pool::{SearchPool, SearchedGuests};
 use crate::probes;
 use crate::report::{SearchEnd, SearchReport};
@@ -39,7 +40,8 @@ pub struct SearchOptions<'a> {
     pub earlier: &'a [ComparedInput],
     /// The directory in which the caller will save the findings.
     pub findings: &'a Path,
-    pub is_interrupted: &'a dyn Fn() -> bool,
+    /// The accepted findings that it has are also the last inputs of the comparison.
+    pub screening: ScreeningOptions<'a>,
 }
 
 /// The guests of a comparison that are no scripts, compiled with probes.
@@ -49,7 +51,8 @@ pub struct InputSearch {
 }
 
 impl InputSearch {
-    pub fn compile(comparison: &Comparison<'_>) -> anyhow::Result<Self> {
+    /// If the user `accepts` findings, each stands for fewer inputs.
+    pub fn compile(comparison: &Comparison<'_>, accepts: bool) -> anyhow::Result<Self> {
         let guests: Vec<_> = comparison.guests.iter().filter(|it| !it.is_script).collect();
         ensure!(
             !guests.is_empty(),
@@ -60,7 +63,7 @@ impl InputSearch {
             let compiled = chunk.iter().map(|it| compile(&it.guest));
             (compiled.inspect(|_| comparison.bar.inc(1)).collect(), Duration::ZERO)
         });
-        let (codes, functions) = compiled.into_iter().collect::<anyhow::Result<_>>()?;
+        let (codes, maps) = compiled.into_iter().collect::<anyhow::Result<_>>()?;
         let job = |guest: &&ComparedGuest| EngineJob {
             observes: Some(comparison.rules.detail()),
             ..guest.job(
@@ -71,7 +74,9 @@ impl InputSearch {
         };
         let mut rules = comparison.rules.clone();
         rules.ignores_rejected &= !comparison.guests[0].is_script;
-        let setup = WorkerSetup { map: CodeMap::new(functions), rules };
+        let signatures = ComponentSummary::of(guests[0].guest.wasm()).functions;
+        let setup =
+            WorkerSetup { map: CodeMap::new(maps), rules, has_narrow_causes: accepts, signatures };
         let jobs: Vec<_> = guests.iter().map(job).collect();
         for (job, blocks) in jobs.iter().zip(&setup.map.guests) {
             // The limit applies to each memory of an instance.
@@ -88,7 +93,7 @@ impl InputSearch {
     }
 
     /// Returns the coverage of the comparison's own inputs.
-    pub fn coverage(&self, comparison: &Comparison<'_>) -> anyhow::Result<Vec<GuestCoverage>> {
+    pub fn coverage(&self, comparison: &Comparison<'_>) -> anyhow::Result<SearchCoverage> {
         let mut campaign = self.campaign(0);
         let mut pool = SearchPool::start(&self.guests, comparison.threads)?;
         campaign.add_seeds(&mut pool, &comparison.inputs, true, &|| false)?;
@@ -100,14 +105,17 @@ impl InputSearch {
         &self,
         comparison: &mut Comparison<'_>,
         options: &SearchOptions<'_>,
-    ) -> anyhow::Result<(SearchReport, Vec<GuestCoverage>)> {
+    ) -> anyhow::Result<(SearchReport, SearchCoverage)> {
         let mut campaign = self.campaign(options.seed);
         let mut pool = SearchPool::start(&self.guests, comparison.threads)?;
-        campaign.add_seeds(&mut pool, &comparison.inputs, true, options.is_interrupted)?;
+        let ScreeningOptions { accepted, is_interrupted, .. } = options.screening;
+        let users = comparison.inputs.len() - accepted.len();
+        campaign.add_seeds(&mut pool, &comparison.inputs[..users], true, is_interrupted)?;
         let bytes_max =
             (2 * campaign.seed_bytes).clamp(DEFAULT_BYTES_MIN, INPUT_BYTES_MAX as usize);
         campaign.report.bytes_max = options.bytes_max.unwrap_or(bytes_max);
-        campaign.add_seeds(&mut pool, options.earlier, false, options.is_interrupted)?;
+        campaign.add_seeds(&mut pool, &comparison.inputs[users..], false, is_interrupted)?;
+        let unjudged = campaign.add_seeds(&mut pool, options.earlier, false, is_interrupted)?;
         campaign.report.extension =
             comparison.inputs[0].file.source.extension().unwrap_or_default().into();
 
@@ -116,23 +124,31 @@ impl InputSearch {
             Err(error) => campaign.report.fail(error),
         }
         // An interrupt that has ended the mutations leaves time for their findings.
-        let is_spent = (options.is_interrupted)();
-        let is_interrupted = &|| !is_spent && (options.is_interrupted)();
+        let is_spent = is_interrupted();
+        let is_interrupted = &|| !is_spent && is_interrupted();
         comparison.begin_phase("findings examined", campaign.corpus.suspects.len());
-        self.triage(&mut campaign, is_interrupted);
+        let has_script = comparison.guests.len() > self.names.len();
+        self.triage(&mut campaign, if has_script { &[] } else { accepted }, is_interrupted);
 
         let coverage = self.coverage_of(&campaign);
         let SearchCampaign { corpus, mut report, .. } = campaign;
-        report.kept = corpus.shortest_first(|status| status != InputStatus::Suspect);
-        if comparison.guests.len() > self.names.len() {
-            let inputs = for_scripts(&corpus, &mut report, comparison, options);
-            let ran = inputs.and_then(|it| report.run_scripts(comparison, &it, is_interrupted));
-            ran.unwrap_or_else(|error| report.fail(error));
-        }
+        report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
+        report.minimal = corpus.shortest_first(KeptInput::is_needed);
+        let skipped: HashSet<_> = unjudged.iter().map(|input| &input.file.source).collect();
+        let files = options.earlier.iter().filter(|it| !skipped.contains(&it.file.source));
+        let (findings, files) = files.partition(|it| it.file.source.starts_with(options.findings));
+        let screening = ScreeningOptions { is_interrupted, ..options.screening };
+        let screened = report.screen(comparison, &corpus, findings, files, &screening);
+        screened.unwrap_or_else(|error| report.fail(error));
         if is_interrupted() {
             report.end = SearchEnd::Interrupt;
         }
         report.propose(comparison, options.findings, options.earlier);
+        // A plain comparison of the corpus would judge these files, so this one does too.
+        let is_finding =
+            |it: &ComparedInput| report.findings.iter().any(|f| f.path == it.file.source);
+        let unjudged = unjudged.into_iter().filter(|input| !is_finding(input));
+        comparison.inputs.splice(users..users, unjudged.cloned());
         Ok((report, coverage))
     }
 
@@ -140,55 +156,46 @@ impl InputSearch {
         SearchCampaign::new(SearchCorpus::new(&self.guests.setup.map), self.names.len(), seed)
     }
 
-    fn coverage_of(&self, campaign: &SearchCampaign<'_>) -> Vec<GuestCoverage> {
-        let map = &self.guests.setup.map;
-        let guests = self.names.iter().zip(map.guests.clone());
-        guests
-            .map(|(name, blocks)| GuestCoverage::of(name, blocks, map, &campaign.corpus.reached))
-            .collect()
+    fn coverage_of(&self, campaign: &SearchCampaign<'_>) -> SearchCoverage {
+        SearchCoverage::of(&self.names, &self.guests.setup.map, &campaign.corpus.reached)
     }
 
     /// Without a reply, the suspects are the findings as they are.
-    fn triage(&self, campaign: &mut SearchCampaign<'_>, is_interrupted: &dyn Fn() -> bool) {
-        let suspects = std::mem::take(&mut campaign.corpus.suspects).into_iter();
-        let mut suspects: Vec<_> = suspects.map(|(cause, (_, input))| (cause, input)).collect();
-        let work = SearchWork::Triage(suspects.iter().map(|(_, input)| input.clone()).collect());
+    fn triage(
+        &self,
+        campaign: &mut SearchCampaign<'_>,
+        accepted: &[Vec<u8>],
+        is_interrupted: &dyn Fn() -> bool,
+    ) {
+        let suspects = std::mem::take(&mut campaign.corpus.suspects).into_values();
+        let mut groups: Vec<_> = suspects.map(|(_, group)| group).collect();
+        let work = SearchWork::Triage { accepted: accepted.to_vec(), suspects: groups.clone() };
         let reply = SearchPool::start(&self.guests, 1).and_then(|mut pool| {
             pool.submit(campaign.task(work));
             pool.next(is_interrupted)
         });
-        if let Ok(Some(reply)) = reply.map_err(|error| campaign.report.fail(error)) {
-            let proposals = reply.proposals.into_iter();
-            suspects = proposals.filter_map(|it| Some((it.cause?.0, it.input))).collect();
+        let report = &mut campaign.report;
+        if let Ok(Some(reply)) = reply.map_err(|error| report.fail(error)) {
+            groups = reply.groups;
         }
-        let CodeMap { functions, blocks, .. } = &self.guests.setup.map;
-        for (cause, input) in suspects {
+        let map = &self.guests.setup.map;
+        for SuspectGroup { cause, example, mutations, is_accepted } in groups {
+            if is_accepted {
+                report.excused.add(mutations);
+                continue;
+            }
             let place = cause.place.filter(|_| cause.kind == FindingKind::Costly);
-            let block = place.and_then(|block| blocks.get(block as usize));
-            let function = block.map(|block| functions[block.function as usize].name.clone());
-            campaign.report.add_finding(cause.kind, input, function);
+            let place = place.filter(|block| (*block as usize) < map.blocks.len());
+            let function = place.map(|block| map.function_of(block).name.clone());
+            report.add_finding(cause.kind, example, mutations.all, function);
+        }
+        if campaign.corpus.has_lost_causes && report.findings.is_empty() {
+            report.fail(anyhow!(
+                "the accepted findings have so many causes that the search has lost later ones; \
+                 lower --search, and keep its progress with --corpus"
+            ));
         }
     }
-}
-
-/// Returns the inputs that scripts must run. Earlier findings may look usual to a compiled guest.
-fn for_scripts(
-    corpus: &SearchCorpus<'_>,
-    report: &mut SearchReport,
-    comparison: &Comparison<'_>,
-    options: &SearchOptions<'_>,
-) -> anyhow::Result<Vec<NumberedInput>> {
-    let mut inputs = Vec::new();
-    for earlier in options.earlier.iter().filter(|it| it.file.source.starts_with(options.findings))
-    {
-        inputs.push(NumberedInput { number: 0, bytes: earlier.read(INPUT_BYTES_MAX)? });
-    }
-    // Triage has not asked the script, which may reject a shrunk finding and accept a longer one.
-    let selects = comparison.rules.ignores_rejected && comparison.guests[0].is_script;
-    let findings = report.findings.extract_if(.., |_| selects);
-    inputs.extend(findings.map(|it| NumberedInput { number: it.found_at, bytes: it.bytes }));
-    inputs.extend(corpus.shortest_first(|status| selects || status != InputStatus::Suspect));
-    Ok(inputs)
 }
 
 fn mutate(
@@ -208,7 +215,7 @@ fn mutate(
     let began = Instant::now();
     let mut shown = began;
     let is_late = || options.time.is_some_and(|time| began.elapsed() >= time);
-    while campaign.step(&mut pool, inputs, &|| (options.is_interrupted)() || is_late())? {
+    while campaign.step(&mut pool, inputs, &|| (options.screening.is_interrupted)() || is_late())? {
         if campaign.gas > gas_max {
             return Ok(SearchEnd::Gas);
         }
@@ -219,7 +226,7 @@ fn mutate(
         }
     }
     Ok(match () {
-        () if (options.is_interrupted)() => SearchEnd::Interrupt,
+        () if (options.screening.is_interrupted)() => SearchEnd::Interrupt,
         () if campaign.report.inputs == inputs => SearchEnd::Inputs,
         () => SearchEnd::Time,
     })

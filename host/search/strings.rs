@@ -1,4 +1,5 @@
-//! `DataStrings`: the strings in a module's data segments, at which its constants point.
+//! `DataStrings`: the strings in a module's data segments, at which its constants point, and the
+//! other words there.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +11,9 @@ const STRING_BYTES_MAX: usize = 24;
 /// The part of a table of keywords that is searched for pointers.
 const TABLE_BYTES_MAX: usize = 1 << 10;
 
+/// Limit on the words of data that are compared between guests.
+const WORDS_MAX: usize = 4 << 20;
+
 pub struct DataStrings<'a> {
     segments: BTreeMap<u32, &'a [u8]>,
     /// The addresses that code or data name. A string of Rust ends where the next object begins.
@@ -17,7 +21,12 @@ pub struct DataStrings<'a> {
 }
 
 impl<'a> DataStrings<'a> {
-    pub fn new(wasm: &'a [u8], constants: impl Iterator<Item = u32>) -> wasmparser::Result<Self> {
+    /// The guest's addresses count from `base`.
+    pub fn new(
+        wasm: &'a [u8],
+        base: u32,
+        constants: impl Iterator<Item = u32>,
+    ) -> wasmparser::Result<Self> {
         let mut strings = Self { segments: BTreeMap::new(), starts: BTreeSet::new() };
         for payload in Parser::new(0).parse_all(wasm) {
             let Payload::DataSection(section) = payload? else { continue };
@@ -25,8 +34,9 @@ impl<'a> DataStrings<'a> {
                 let segment = segment?;
                 if let DataKind::Active { offset_expr, .. } = segment.kind
                     && let Some(Constant::I32(start)) = evaluate(&offset_expr)
+                    && let Some(start) = start.cast_unsigned().checked_sub(base)
                 {
-                    strings.segments.insert(start.cast_unsigned(), segment.data);
+                    strings.segments.insert(start, segment.data);
                 }
             }
         }
@@ -47,6 +57,18 @@ impl<'a> DataStrings<'a> {
             object[..object.len().min(STRING_BYTES_MAX)].split(|byte| *byte == 0).next()
         });
         strings.filter(|string| string.len() > 1).collect()
+    }
+
+    pub fn start(&self) -> u32 {
+        self.segments.keys().next().copied().unwrap_or(u32::MAX)
+    }
+
+    /// Returns the aligned words that are no pointers.
+    pub fn words(&self) -> BTreeSet<u32> {
+        let aligned = self.segments.iter().flat_map(|(start, data)| {
+            words_of(data.get(start.wrapping_neg() as usize % 4..).unwrap_or_default())
+        });
+        aligned.take(WORDS_MAX).filter(|word| self.object_at(*word).is_none()).collect()
     }
 
     fn object_at(&self, address: u32) -> Option<&'a [u8]> {

@@ -1,10 +1,11 @@
-//! Triage: leaves one input for each cause, and shrinks it while that cause stays.
+//! Triage: leaves one input for each cause, and shrinks it while that cause stays. An accepted
+//! finding takes the place of the inputs that it explains.
 
 use compute_compare::{BatchTest, ShrinkBudget, shrink};
 
 use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::guests::ProbedGuests;
-use crate::messages::{InputProposal, NumberedInput};
+use crate::messages::{MutationCount, NumberedInput, SuspectGroup};
 use crate::trial::ProbedTrial;
 
 /// The budget for shrinking all inputs: about half a minute.
@@ -16,25 +17,25 @@ const SHRINK_RUNS_MIN: u64 = 50;
 const SHRINK_RUNS_MAX: u64 = 5_000;
 
 struct TriagedInput {
-    input: NumberedInput,
+    group: SuspectGroup,
     trial: ProbedTrial,
-    cause: FindingCause,
     rank: SuspectRank,
 }
 
 impl TriagedInput {
-    fn explains(&self, other: &Self) -> bool {
-        let FindingCause { kind, outcomes, place, turning_blocks } = &self.cause;
-        let has_same_turn = turning_blocks.iter().any(|block| other.trial.reaches(*block));
-        if *kind != other.cause.kind || *place != other.cause.place {
+    fn explains(&self, other: &Self, is_narrow: bool) -> bool {
+        let (own, theirs) = (&self.group.cause, &other.group.cause);
+        let is_difference = own.kind == FindingKind::Difference;
+        let has_same_turn = own.turning_blocks.iter().any(|block| other.trial.reaches(*block));
+        if own.kind != theirs.kind || own.place != theirs.place {
             // With more gas, a stopped run would only show this difference again.
-            return has_same_turn && *kind == FindingKind::Difference && other.trial.is_stopped();
+            return has_same_turn && is_difference && other.trial.is_stopped();
         }
-        let has_same_complaint = *kind == FindingKind::Difference
-            && *outcomes == other.cause.outcomes
+        let has_same_complaint = is_difference
+            && own.outcomes == theirs.outcomes
             && !self.trial.complaint.is_empty()
             && self.trial.complaint == other.trial.complaint;
-        self.cause == other.cause || has_same_complaint || has_same_turn
+        own == theirs || !is_narrow && (has_same_complaint || has_same_turn)
     }
 }
 
@@ -45,17 +46,22 @@ pub struct SuspectTriage<'a, 'b> {
 }
 
 impl SuspectTriage<'_, '_> {
-    pub fn run(mut self, suspects: Vec<NumberedInput>) -> Vec<InputProposal> {
-        let mut inputs: Vec<_> = self.distinct(suspects).into_iter().map(|it| it.input).collect();
-        let mut gas_left = TOTAL_GAS;
-        for input in &mut inputs {
-            input.bytes = self.shrunk(std::mem::take(&mut input.bytes), &mut gas_left);
+    pub fn run(mut self, accepted: Vec<Vec<u8>>, suspects: Vec<SuspectGroup>) -> Vec<SuspectGroup> {
+        let mut groups = Vec::new();
+        for bytes in accepted {
+            let trial = self.trial(&bytes);
+            let example = NumberedInput { number: 0, bytes };
+            let mutations = MutationCount::default();
+            let group = |(cause, _)| SuspectGroup { cause, example, mutations, is_accepted: true };
+            groups.extend(self.cause(&trial, 0).map(group));
         }
-        let proposal = |TriagedInput { input, trial, cause, rank }| InputProposal {
-            cause: Some((cause, rank)),
-            ..trial.proposal(input)
-        };
-        self.distinct(inputs).into_iter().map(proposal).collect()
+        groups.extend(suspects);
+        let mut groups = self.distinct(groups);
+        let mut gas_left = TOTAL_GAS;
+        for SuspectGroup { example, .. } in groups.iter_mut().filter(|group| !group.is_accepted) {
+            example.bytes = self.shrunk(std::mem::take(&mut example.bytes), &mut gas_left);
+        }
+        self.distinct(groups)
     }
 
     /// Each input that is not suspect shows that its blocks are no cause.
@@ -66,27 +72,37 @@ impl SuspectTriage<'_, '_> {
     }
 
     fn cause(&self, trial: &ProbedTrial, bytes: usize) -> Option<(FindingCause, SuspectRank)> {
-        trial.cause(bytes, &self.usual, &self.guests.setup.map)
+        trial.cause(bytes, &self.usual, self.guests.setup)
     }
 
-    /// Leaves out each input that a better one explains.
-    fn distinct(&mut self, inputs: Vec<NumberedInput>) -> Vec<TriagedInput> {
+    /// Merges each group into a better one that explains it.
+    fn distinct(&mut self, groups: Vec<SuspectGroup>) -> Vec<SuspectGroup> {
         let mut ranked = Vec::new();
-        for input in inputs {
-            let trial = self.trial(&input.bytes);
-            if let Some((cause, rank)) = self.cause(&trial, input.bytes.len()) {
-                ranked.push(TriagedInput { input, trial, cause, rank });
+        for group in groups {
+            let trial = self.trial(&group.example.bytes);
+            if let Some((cause, rank)) = self.cause(&trial, group.example.bytes.len()) {
+                ranked.push(TriagedInput { group: SuspectGroup { cause, ..group }, trial, rank });
             }
         }
-        ranked.sort_by_key(|it| (it.cause.kind, it.rank));
+        // One fault without a branch can have many causes, which must not displace the others.
+        ranked.sort_by_key(|TriagedInput { group, rank, .. }| {
+            (!group.is_accepted, group.cause.kind, !group.cause.contrasts.is_empty(), *rank)
+        });
+        let is_narrow = self.guests.setup.has_narrow_causes;
         let mut distinct: Vec<TriagedInput> = Vec::new();
         for next in ranked {
-            match distinct.iter_mut().find(|better| better.explains(&next)) {
-                Some(better) => better.input.number = better.input.number.min(next.input.number),
+            match distinct
+                .iter_mut()
+                .find(|it| !next.group.is_accepted && it.explains(&next, is_narrow))
+            {
+                Some(TriagedInput { group, .. }) => {
+                    group.example.number = group.example.number.min(next.group.example.number);
+                    group.mutations.add(next.group.mutations);
+                }
                 None => distinct.push(next),
             }
         }
-        distinct
+        distinct.into_iter().map(|it| it.group).collect()
     }
 
     fn shrunk(&mut self, input: Vec<u8>, gas_left: &mut u64) -> Vec<u8> {

@@ -4,15 +4,16 @@ use std::ops::Range;
 
 use compute_compare::RunClass;
 
-use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
+use crate::cause::{FindingCause, FindingKind, OutputContrast, SuspectRank, UsualPaths};
 use crate::code_map::CodeMap;
 use crate::features::InputStatus;
-use crate::messages::{InputProposal, InputTally, NumberedInput};
+use crate::messages::{InputProposal, InputTally, NumberedInput, WorkerSetup};
 
 pub struct ProbedRun {
     pub class: RunClass,
     pub outcome: &'static str,
     pub gas: Option<u64>,
+    pub output: Vec<u8>,
     /// Its part of the visits.
     pub visits: Range<usize>,
 }
@@ -44,33 +45,45 @@ impl ProbedTrial {
         &self,
         bytes: usize,
         usual: &UsualPaths,
-        map: &CodeMap,
+        WorkerSetup { map, has_narrow_causes, .. }: &WorkerSetup,
     ) -> Option<(FindingCause, SuspectRank)> {
         let kind = self.kind?;
         let affected = match kind {
             FindingKind::Trap => RunClass::Trapped,
-            FindingKind::Difference => RunClass::Rejected,
+            FindingKind::Difference | FindingKind::Dependence => RunClass::Rejected,
             FindingKind::Costly => RunClass::Stopped,
         };
-        let outcome = |run: &ProbedRun| (run.class == affected).then(|| run.outcome.to_owned());
+        // If all reject the input, the rejection is no part of their difference.
+        let all_reject = self.runs.iter().all(|run| run.class == RunClass::Rejected);
+        let is_of_answer = kind == FindingKind::Difference && !all_reject;
+        let outcome = |run: &ProbedRun| {
+            (run.class == affected && !all_reject).then(|| run.outcome.to_owned())
+        };
         let outcomes = self.runs.iter().map(outcome).collect();
-        let mut cause = FindingCause { kind, outcomes, place: None, turning_blocks: Vec::new() };
+        let mut cause =
+            FindingCause { kind, outcomes, place: None, turning_blocks: vec![], contrasts: vec![] };
         let mut rank = SuspectRank { rare_blocks: 0, bytes };
         for run in
             self.runs.iter().filter(|it| it.class == affected || kind == FindingKind::Difference)
         {
             let visits = &self.visits[run.visits.clone()];
             let blocks = visits.iter().map(|(block, _)| *block);
-            let rare = blocks.clone().filter(|block| usual.is_rare(*block, kind));
+            let rare = blocks.clone().filter(|block| usual.is_rare(*block, is_of_answer));
             let trap = blocks.clone().next_back().filter(|_| kind == FindingKind::Trap);
             let is_panic = trap.is_some_and(|block| !map.is_authors(block));
             let is_last = is_panic || kind == FindingKind::Costly;
             cause.turning_blocks.extend(turning_block(rare.clone(), is_last, map));
             rank.rare_blocks += rare.count();
             cause.place = cause.place.or(match kind {
-                FindingKind::Trap | FindingKind::Difference => trap,
                 FindingKind::Costly => hottest_function(visits, map),
+                _ => trap,
             });
+        }
+        if kind == FindingKind::Difference && cause.turning_blocks.is_empty() {
+            let contrast = |runs: &[ProbedRun]| {
+                OutputContrast::of(&runs[0].output, &runs[1].output, *has_narrow_causes)
+            };
+            cause.contrasts = self.runs.windows(2).map(contrast).collect();
         }
         Some((cause, rank))
     }

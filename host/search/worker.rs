@@ -15,6 +15,7 @@ use compute_sandbox::with_guest_stack;
 use compute_sandbox::worker::{self, Bounds, ProcessPurpose};
 use fastrand::Rng;
 
+use crate::arguments::FunctionArguments;
 use crate::cause::{FindingCause, SuspectRank, UsualPaths};
 use crate::features::SeenFeatures;
 use crate::guests::ProbedGuests;
@@ -23,7 +24,7 @@ use crate::messages::{
     own_socket, receive, send,
 };
 use crate::mutation::InputMutator;
-use crate::operands::OperandHints;
+use crate::operands::{OperandHints, encodings_of};
 use crate::probes::OperandTable;
 use crate::triage::SuspectTriage;
 use crate::trial::ProbedTrial;
@@ -58,6 +59,8 @@ pub fn serve() -> io::Result<()> {
         let programs = programs.collect::<Result<_, _>>().map_err(io::Error::other)?;
         denied.confine()?;
         let setup: &WorkerSetup = &receive(&socket)?;
+        let arguments =
+            FunctionArguments::of(&setup.signatures, &series.jobs[0].inputs.settings.args);
         let mut worker = SearchWorker {
             guests: ProbedGuests {
                 setup,
@@ -67,6 +70,8 @@ pub fn serve() -> io::Result<()> {
                 failure: None,
             },
             features: SeenFeatures::new(setup.map.blocks.len()),
+            changed_data: &encodings_of(&setup.map.changed_words),
+            arguments: arguments.as_ref(),
             causes: BTreeMap::new(),
             most_gas: 0,
             reply: SearchReply::default(),
@@ -80,6 +85,8 @@ pub fn serve() -> io::Result<()> {
 struct SearchWorker<'a> {
     guests: ProbedGuests<'a>,
     features: SeenFeatures,
+    changed_data: &'a [Vec<Vec<u8>>],
+    arguments: Option<&'a FunctionArguments>,
     causes: BTreeMap<FindingCause, SuspectRank>,
     most_gas: u64,
     reply: SearchReply,
@@ -94,9 +101,9 @@ impl SearchWorker<'_> {
                 self.consider(NumberedInput { number: 0, bytes }, &trial, &usual);
             }
             SearchWork::Mutate(batch) => self.mutate(batch, &usual, gas_max),
-            SearchWork::Triage(suspects) => {
+            SearchWork::Triage { accepted, suspects } => {
                 let triage = SuspectTriage { guests: &mut self.guests, usual, gas_max };
-                self.reply.proposals = triage.run(suspects);
+                self.reply.groups = triage.run(accepted, suspects);
             }
         }
         SearchReply { failure: self.guests.failure.take(), ..std::mem::take(&mut self.reply) }
@@ -105,11 +112,15 @@ impl SearchWorker<'_> {
     fn mutate(&mut self, batch: MutationBatch, usual: &UsualPaths, gas_max: Option<&[u64]>) {
         let MutationBatch { parent, is_fresh, donors, seed, numbers, bytes_max } = &batch;
         let [mut tests, mut words] = [BTreeSet::new(), BTreeSet::new()];
-        let trial = self.guests.run_and_read(parent, gas_max, |probes| {
+        let map = &self.guests.setup.map;
+        let trial = self.guests.run_and_read(parent, gas_max, |guest, probes| {
             tests.extend(probes.operands(OperandTable::TESTS));
             words.extend(probes.operands(OperandTable::WORDS));
+            for [index, block] in probes.operands(OperandTable::BRANCHES) {
+                let block = &map.blocks[map.guests[guest].start as usize + !block as usize];
+                tests.extend(block.cases.operands(index));
+            }
         });
-        let map = &self.guests.setup.map;
         // The author's closures can be inlined in the library, whose own strings are many.
         let mut rng = Rng::with_seed(*seed);
         let takes_library = rng.u8(..4) == 0;
@@ -124,20 +135,31 @@ impl SearchWorker<'_> {
         let likely_max = if *is_fresh { LIKELY_MAX } else { 0 };
         let likely = hints.likely_inputs(parent).filter(|input| input.len() <= *bytes_max);
         let mut likely = likely.take(likely_max).collect::<Vec<_>>().into_iter();
-        let mut mutator =
-            InputMutator { rng, parent, donors, hints, strings, bytes_max: *bytes_max };
+        let mut mutator = InputMutator {
+            rng,
+            parent,
+            donors,
+            hints,
+            strings,
+            changed_data: self.changed_data,
+            bytes_max: *bytes_max,
+        };
         let quick =
             |gas: &u64| (gas / QUICK_GAS_DIVISOR).max(trial.gas.saturating_mul(2)).min(*gas);
         let quick_gas: Option<Vec<_>> = gas_max.map(|all| all.iter().map(quick).collect());
         let is_quick = !usual.costly.is_empty();
         for number in numbers.clone() {
-            let bytes = likely.next().unwrap_or_else(|| mutator.next_input());
+            let bytes = likely.next().unwrap_or_else(|| match self.arguments {
+                Some(arguments) => arguments.next_input(&mut mutator),
+                None => mutator.next_input(),
+            });
             let mut trial =
                 self.guests.run(&bytes, if is_quick { quick_gas.as_deref() } else { gas_max });
             if is_quick && trial.is_stopped() {
                 self.reply.gas = self.reply.gas.saturating_add(trial.gas);
-                let cause = trial.cause(bytes.len(), usual, &self.guests.setup.map);
-                if cause.is_some_and(|(cause, _)| usual.costly.contains(&cause)) {
+                let cause = trial.cause(bytes.len(), usual, self.guests.setup);
+                if let Some((cause, _)) = cause.filter(|(cause, _)| usual.costly.contains(cause)) {
+                    *self.reply.causes.entry(cause).or_default() += 1;
                     self.reply.tally.add(trial.tally);
                     continue;
                 }
@@ -151,7 +173,10 @@ impl SearchWorker<'_> {
     fn consider(&mut self, input: NumberedInput, trial: &ProbedTrial, usual: &UsualPaths) {
         self.reply.tally.add(trial.tally);
         self.reply.gas = self.reply.gas.saturating_add(trial.gas);
-        let mut cause = trial.cause(input.bytes.len(), usual, &self.guests.setup.map);
+        let mut cause = trial.cause(input.bytes.len(), usual, self.guests.setup);
+        if let Some((cause, _)) = &cause {
+            *self.reply.causes.entry(cause.clone()).or_default() += 1;
+        }
         cause.take_if(|(cause, rank)| self.causes.get(cause).is_some_and(|best| best <= rank));
         if self.causes.len() < CAUSES_MAX {
             self.causes.extend(cause.clone());

@@ -27,14 +27,20 @@ impl OwnInputs {
     pub fn below(top: &Path, filter: &InputFilter) -> anyhow::Result<Self> {
         top.metadata().with_context(|| format!("cannot read the inputs `{}`", top.display()))?;
         let files = candidates(top, filter)?;
-        let expected = match filter.select(&[top.to_owned()], WantedFiles::All) {
+        let expected = match filter.search(&[top.to_owned()], WantedFiles::All) {
             // All files are hidden.
-            Err(error) if error.is::<NoInputs>() => files.clone(),
-            expected => expected?,
+            Err(error) if error.is::<NoInputs>() => sources_of(&files),
+            list => {
+                let list = list?;
+                list.print_notes();
+                // No result is checked against the files in a linked directory.
+                let links = list.left_out.directory_links.iter().map(PathBuf::from);
+                sources_of(&list.files).into_iter().chain(links).collect()
+            }
         };
         let names = files.iter().filter_map(|file| file.below.file_name()).map(OsStr::to_owned);
         let place = |file: &InputFile| (lower_case(&file.below), file.source.clone());
-        let waiting = expected.into_iter().map(|it| Ok((absolute(&it.source)?, it.source)));
+        let waiting = expected.into_iter().map(|it| Ok((absolute(&it)?, it)));
         Ok(Self {
             top: top.to_owned(),
             filter: filter.clone(),

@@ -11,7 +11,7 @@ use wasmparser::{BinaryReader, Parser, Payload};
 
 use crate::interface::{COMMAND_START, known_import};
 
-pub use compute_link::{ComponentSummary, LinkError, adapter_end, library};
+pub use compute_link::{ComponentSummary, LinkError, adapter_end, adapter_memory_end, library};
 
 /// Begins a component, as [`PREAMBLE`](crate::format) begins a module.
 pub const COMPONENT_PREAMBLE: &[u8; 8] = b"\0asm\x0d\0\x01\0";

@@ -1,5 +1,7 @@
 //! `node compare`, and `node verify` of several guests.
 
+mod accepted;
+mod changes;
 mod classes;
 mod expected;
 mod planted;

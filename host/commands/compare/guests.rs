@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::ensure;
+use anyhow::{bail, ensure};
 
 use super::CompareArgs;
 use crate::program::ProgramLanguage;
@@ -12,6 +12,7 @@ use crate::step::{JobStep, runtime_for};
 use crate::{guest, runtime};
 use compute_agents::Runtimes;
 use compute_agents::known::{PYTHON, QUICKJS};
+use compute_base::text::shell_word;
 use compute_compare::ComparedGuest;
 use compute_files::Spool;
 use compute_files::job_inputs::JobInputArgs;
@@ -34,7 +35,13 @@ impl CompareArgs {
         );
         let mut job = self.job.clone();
         job.spool_assets(spool)?;
-        let steps = self.guests.iter().map(|path| self.step(path, job.clone(), session));
+        let count = self.guests.len();
+        if let Some((number, _)) = self.guest_args.iter().find(|it| !(1..=count).contains(&it.0)) {
+            bail!("--guest-arg names guest {number}; the guests have the numbers 1 to {count}");
+        }
+        let steps = self.guests.iter().zip(1..);
+        let steps =
+            steps.map(|(path, number)| self.step(path, self.with_own_args(&job, number), session));
         let steps = steps.collect::<anyhow::Result<Vec<_>>>()?;
         ensure!(
             self.call.driver.is_none() || steps.iter().any(|step| step.script.is_none()),
@@ -42,9 +49,10 @@ impl CompareArgs {
         );
         let reader = guest::caching_reader(session)?;
         let mut guests = Vec::new();
-        for (path, mut step) in self.guests.iter().zip(steps) {
+        for ((path, mut step), number) in self.guests.iter().zip(steps).zip(1..) {
             let (option, admitted) = admit(path, &step, &reader)?;
-            let guest = NamedGuest { name: self.name_of(path), ..admitted };
+            let name = [self.name_of(path)].into_iter().chain(self.args_of(number).map(shell_word));
+            let guest = NamedGuest { name: Vec::from_iter(name).join(" "), ..admitted };
             let mut options = vec![(option, OsString::from(path))];
             if let (Some(function), None) = (&self.call.invoke, &step.script) {
                 guest::check_has_functions(guest.wasm(), &guest.name, function)?;
@@ -55,7 +63,7 @@ impl CompareArgs {
             if let (Some(name), Some(_)) = (&self.runtime, &step.runtime) {
                 options.push(("--runtime", name.to_string().into()));
             }
-            options.extend(self.job.options());
+            options.extend(self.with_own_args(&self.job, number).options());
             if std::env::args_os().any(|arg| arg.as_encoded_bytes().starts_with(b"--data-dir")) {
                 options.push(("--data-dir", session.data_dir().into()));
             }
@@ -77,6 +85,16 @@ impl CompareArgs {
             });
         }
         Ok(guests)
+    }
+
+    fn args_of(&self, guest: usize) -> impl Iterator<Item = &str> {
+        self.guest_args.iter().filter(move |(number, _)| *number == guest).map(|(_, arg)| &**arg)
+    }
+
+    fn with_own_args(&self, job: &JobInputArgs, guest: usize) -> JobInputArgs {
+        let mut job = job.clone();
+        self.args_of(guest).for_each(|arg| job.append_arg(arg));
+        job
     }
 
     fn step(&self, path: &Path, job: JobInputArgs, session: &Session) -> anyhow::Result<JobStep> {

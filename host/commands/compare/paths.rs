@@ -14,7 +14,8 @@ use compute_base::node_files::NodeFiles;
 use compute_compare::ComparedInput;
 use compute_files::Spool;
 use compute_files::earlier_results::skip_results;
-use compute_files::inputs::WantedFiles;
+use compute_files::inputs::{InputFile, InputFilter, InputList, NoInputs, WantedFiles};
+use compute_files::left_out::LeftOutGroup;
 use compute_files::result_names::result_names;
 use compute_jobs::job::Workload;
 use compute_remote::Session;
@@ -78,13 +79,16 @@ impl CompareArgs {
         self.paths.iter().filter(is_native).cloned().collect()
     }
 
+    /// Also returns the entries of the named directories that are no inputs.
     pub(super) fn inputs(
         &self,
         session: &Session,
         spool: &mut Spool,
-    ) -> anyhow::Result<Vec<ComparedInput>> {
+    ) -> anyhow::Result<(Vec<ComparedInput>, Vec<LeftOutGroup>)> {
         let named = self.lists.named(&self.paths)?;
-        let mut files = self.filter.select(&named, WantedFiles::SlicesOrAll)?;
+        let list = self.filter.search(&named, WantedFiles::SlicesOrAll)?;
+        list.print_notes();
+        let mut files = list.files;
         ensure!(!files.is_empty(), "no input is named; add a file or a directory");
         if let Some(expected) = &self.expected {
             skip_results(&mut files, &named, expected)?;
@@ -105,8 +109,29 @@ impl CompareArgs {
             };
             inputs.push(ComparedInput { file, result_name, slice: SliceSource::File(path) });
         }
-        Ok(inputs)
+        Ok((inputs, list.left_out.groups()))
     }
+}
+
+pub fn real_path(input: &ComparedInput) -> Option<&PathBuf> {
+    match &input.slice {
+        SliceSource::File(path) => Some(path),
+        SliceSource::Bytes(_) => None,
+    }
+}
+
+/// Returns the inputs of a directory that may be empty.
+pub fn files_below(directory: &Path) -> anyhow::Result<Vec<ComparedInput>> {
+    let files = match InputFilter::default().search(&[directory.to_owned()], WantedFiles::All) {
+        Err(error) if error.is::<NoInputs>() => Vec::new(),
+        list => list.inspect(InputList::print_notes)?.files,
+    };
+    let input = |file: InputFile| {
+        let path = file.source.canonicalize();
+        let path = path.with_context(|| format!("cannot open `{}`", file.source.display()))?;
+        Ok(ComparedInput { result_name: file.below.clone(), slice: SliceSource::File(path), file })
+    };
+    files.into_iter().map(input).collect()
 }
 
 fn is_program(path: &Path, session: &Session) -> bool {

@@ -1,5 +1,6 @@
 //! The options of `compare --search`, and the files of its corpus.
 
+use std::collections::HashSet;
 use std::fs::Permissions;
 use std::io::Write as _;
 use std::os::unix::fs::PermissionsExt as _;
@@ -8,19 +9,21 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use serde_json::Value;
 
 use super::create_parent;
+use super::paths::{files_below, real_path};
 use crate::ExitStatus;
 use compute_base::node_files::{NodeFiles, read_up_to};
 use compute_base::private_file;
 use compute_base::quantity::{count, counts, duration, sizes};
-use compute_compare::{ComparedInput, Comparison, ComparisonReport};
-use compute_files::inputs::{InputFile, InputFilter, NoInputs, WantedFiles};
+use compute_compare::{
+    ComparedInput, Comparison, ComparisonReport, ReportOptions, ScreeningOptions,
+};
+use compute_interface::figures::counted;
 use compute_interface::terminal::on_interrupt;
-use compute_rerun::SliceSource;
-use compute_search::{GuestCoverage, INPUT_BYTES_MAX, InputSearch, SearchOptions, SearchReport};
+use compute_search::{INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchOptions, SearchReport};
 
 const FINDINGS: &str = "findings";
 
@@ -29,16 +32,23 @@ const REPEAT_TIME: Duration = Duration::from_millis(200);
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 #[derive(Args)]
+#[command(group = ArgGroup::new("searching").args(["search", "minimize"]).multiple(true))]
 pub struct SearchArgs {
     /// Try N mutations of the inputs, guided by coverage, to find differences, traps and costly
     /// inputs [default: 500000, or fewer for slow guests]
     #[arg(long, value_name = "N", require_equals = true, conflicts_with = "expected")]
     #[arg(value_parser = counts::<u64>(0..=1 << 60))]
-    pub search: Option<Option<u64>>,
+    search: Option<Option<u64>>,
     /// Save the kept inputs in DIR and the findings in DIR/findings, and go on from the files there
     /// [default: only the findings, in `findings`]
-    #[arg(long, value_name = "DIR", requires = "search")]
+    #[arg(long, value_name = "DIR", requires = "searching")]
     corpus: Option<PathBuf>,
+    /// Write a minimal corpus to this new directory: the shortest inputs with the same coverage
+    #[arg(long, value_name = "DIR", conflicts_with = "expected")]
+    minimize: Option<PathBuf>,
+    /// Let the findings in this directory pass while their results stay the same; may be repeated
+    #[arg(long, value_name = "DIR|FILE", conflicts_with = "expected")]
+    pub accept: Vec<PathBuf>,
     /// Choose another sequence of mutations
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = count, requires = "search")]
     search_seed: u64,
@@ -57,23 +67,68 @@ pub struct SearchArgs {
 #[derive(Default)]
 pub struct SearchResults {
     pub search: Option<SearchReport>,
-    coverage: Option<Vec<GuestCoverage>>,
+    coverage: Option<SearchCoverage>,
+    /// Whether the user has asked for the coverage.
     shows_coverage: bool,
+    /// The line about `--minimize`.
+    minimized: Option<String>,
     /// These must not cost the report.
     pub errors: Vec<anyhow::Error>,
 }
 
 impl SearchArgs {
+    /// Returns the value of `--search`. A minimal corpus needs a search, but no mutations.
+    pub fn inputs(&self) -> Option<Option<u64>> {
+        self.search.or(self.minimize.as_ref().map(|_| Some(0)))
+    }
+
+    /// `directory` has no links.
+    pub fn saves_findings_below(&self, directory: &Path) -> bool {
+        let top = self.corpus.as_deref().unwrap_or(Path::new("."));
+        let findings = top.join(FINDINGS).canonicalize();
+        let findings = findings.or_else(|_| top.canonicalize().map(|top| top.join(FINDINGS)));
+        self.inputs().is_some() && findings.is_ok_and(|it| it.starts_with(directory))
+    }
+
+    /// Creates the directories, so that a search does not fail at its end, and returns the files
+    /// of the corpus. With `--accept`, files that the user has put there become
+    /// `inputs`, because no cause may excuse them.
+    pub fn open_corpus(
+        &self,
+        inputs: &mut Vec<ComparedInput>,
+    ) -> anyhow::Result<Vec<ComparedInput>> {
+        if let Some(directory) = &self.minimize {
+            create_corpus(directory)?;
+            ensure!(
+                std::fs::read_dir(directory)?.next().is_none(),
+                "`{}` of --minimize is not empty; name a new directory",
+                directory.display()
+            );
+        }
+        let Some(directory) = &self.corpus else { return Ok(Vec::new()) };
+        create_corpus(directory)?;
+        let mut earlier = files_below(directory)?;
+        skip_own_files(&directory.canonicalize()?, inputs);
+        let named: HashSet<_> = inputs.iter().filter_map(real_path).cloned().collect();
+        let accepts = !self.accept.is_empty();
+        let foreign = earlier.extract_if(.., |file| accepts && !SearchReport::has_saved(file));
+        inputs.extend(foreign.filter(|file| real_path(file).is_none_or(|it| !named.contains(it))));
+        Ok(earlier)
+    }
+
     /// Appends the findings to the inputs of the comparison.
-    pub fn run(&self, comparison: &mut Comparison<'_>) -> anyhow::Result<SearchResults> {
-        let Some(inputs) = self.search else {
-            let measure = || InputSearch::compile(comparison)?.coverage(comparison);
+    pub fn run(
+        &self,
+        comparison: &mut Comparison<'_>,
+        earlier: &[ComparedInput],
+        report: &ReportOptions,
+    ) -> anyhow::Result<SearchResults> {
+        let Some(inputs) = self.inputs() else {
+            let measure = || InputSearch::compile(comparison, false)?.coverage(comparison);
             let coverage = self.coverage.then(measure).transpose()?;
             return Ok(SearchResults { coverage, shows_coverage: true, ..Default::default() });
         };
-        let earlier = &self.corpus.as_deref().map(open_corpus).transpose()?.unwrap_or_default();
-        self.skip_own_files(&mut comparison.inputs);
-        let search = InputSearch::compile(comparison)?;
+        let search = InputSearch::compile(comparison, !self.accept.is_empty())?;
         on_interrupt(end_search)?;
         let options = SearchOptions {
             inputs,
@@ -82,30 +137,27 @@ impl SearchArgs {
             bytes_max: self.search_bytes.map(|bytes| bytes as usize),
             earlier,
             findings: &self.corpus.clone().unwrap_or_default().join(FINDINGS),
-            is_interrupted: &|| IS_INTERRUPTED.load(Ordering::Relaxed),
+            screening: ScreeningOptions {
+                sample: report.sample,
+                is_strict: report.is_strict,
+                accepted: &report.accepted,
+                is_interrupted: &|| IS_INTERRUPTED.load(Ordering::Relaxed),
+            },
         };
         let (mut report, coverage) = search.run(comparison, &options)?;
         Ok(SearchResults {
             errors: self.save(&report).err().into_iter().chain(report.failure.take()).collect(),
-            shows_coverage: self.coverage || report.has_only_costly_findings(),
+            shows_coverage: self.coverage,
             coverage: Some(coverage),
+            minimized: self.minimize.as_ref().map(|directory| {
+                format!(
+                    "{} in `{}`",
+                    counted(report.minimal.len() as u64, "input"),
+                    directory.display()
+                )
+            }),
             search: Some(report),
         })
-    }
-
-    /// The corpus may be among the inputs. Its files must not become seeds, which set the limits.
-    fn skip_own_files(&self, inputs: &mut Vec<ComparedInput>) {
-        let Some(corpus) = self.corpus.as_ref().and_then(|it| it.canonicalize().ok()) else {
-            return;
-        };
-        let is_own = |input: &mut ComparedInput| {
-            matches!(&input.slice, SliceSource::File(path) if path.starts_with(&corpus))
-                && SearchReport::has_saved(input)
-        };
-        let own: Vec<_> = inputs.extract_if(.., is_own).collect();
-        if inputs.is_empty() {
-            inputs.extend(own.into_iter().take(1));
-        }
     }
 
     /// Tries each file, and returns the first error.
@@ -114,10 +166,12 @@ impl SearchArgs {
         for finding in &report.findings {
             result = result.and(save_input(&finding.path, &finding.bytes));
         }
-        let Some(corpus) = &self.corpus else { return result };
-        for new in report.kept.iter().filter(|kept| kept.number > 0) {
-            result =
-                result.and(save_input(&corpus.join(report.file_name("", &new.bytes)), &new.bytes));
+        let new = report.kept.iter().filter(|kept| kept.number > 0);
+        let kept = new.flat_map(|input| Some((self.corpus.as_ref()?, input)));
+        let minimal = report.minimal.iter().flat_map(|it| Some((self.minimize.as_ref()?, it)));
+        for (directory, input) in kept.chain(minimal) {
+            let path = directory.join(report.file_name(&input.bytes));
+            result = result.and(save_input(&path, &input.bytes));
         }
         result
     }
@@ -126,34 +180,41 @@ impl SearchArgs {
 impl SearchResults {
     pub fn add_to(&self, report: &mut ComparisonReport) {
         self.search.iter().for_each(|search| search.add_to(report));
-        let shown = self.coverage.iter().flatten().filter(|_| self.shows_coverage);
-        report.more_rows.push(("unreached", shown.flat_map(GuestCoverage::lines).collect()));
+        report.more_rows.push(("minimized", Vec::from_iter(self.minimized.clone())));
+        // The coverage says how much an agreement is worth.
+        let agrees = !self.search.as_ref().is_some_and(SearchReport::has_difference_or_trap);
+        if let Some(coverage) = self.coverage.as_ref().filter(|_| agrees || self.shows_coverage) {
+            report.more_rows.extend(coverage.rows(self.shows_coverage));
+        }
     }
 
     pub fn json(&self, report: &ComparisonReport) -> serde_json::Result<Value> {
         let mut object = serde_json::to_value(report)?;
         object["search"] = serde_json::to_value(&self.search)?;
-        object["coverage"] = serde_json::to_value(&self.coverage)?;
+        let coverage = serde_json::to_value(&self.coverage)?;
+        for key in ["coverage", "changes"] {
+            object[key] = coverage[key].clone();
+        }
         Ok(object)
     }
 }
 
-/// Creates the directory, so that a search does not fail at its end, and returns its files.
-fn open_corpus(directory: &Path) -> anyhow::Result<Vec<ComparedInput>> {
+fn create_corpus(directory: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(directory)
         .and_then(|()| NodeFiles::default().check_path(directory))
-        .and_then(|()| private_file::temporary_in(directory, ".tmp"))
-        .with_context(|| format!("cannot write to the corpus `{}`", directory.display()))?;
-    let files = match InputFilter::default().search(&[directory.to_owned()], WantedFiles::All) {
-        Err(error) if error.is::<NoInputs>() => Vec::new(),
-        list => list?.files,
+        .and_then(|()| private_file::temporary_in(directory, ".tmp").map(drop))
+        .with_context(|| format!("cannot write to the corpus `{}`", directory.display()))
+}
+
+/// The corpus may be among the inputs. Its files must not become seeds, which set the limits.
+fn skip_own_files(corpus: &Path, inputs: &mut Vec<ComparedInput>) {
+    let is_own = |input: &mut ComparedInput| {
+        real_path(input).is_some_and(|it| it.starts_with(corpus)) && SearchReport::has_saved(input)
     };
-    let input = |file: InputFile| ComparedInput {
-        result_name: file.below.clone(),
-        slice: SliceSource::File(file.source.clone()),
-        file,
-    };
-    Ok(files.into_iter().map(input).collect())
+    let own: Vec<_> = inputs.extract_if(.., is_own).collect();
+    if inputs.is_empty() {
+        inputs.extend(own.into_iter().take(1));
+    }
 }
 
 /// Never replaces a file. Its name follows from its content, so one that exists is usually equal.

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeSet;
 
+use compute_files::left_out::LeftOutReason;
 use compute_interface::figures::counted;
 use compute_layout::Verdict;
 use compute_sandbox::Outcome;
 
+use super::accepted::Acceptance;
 use super::inputs::InputCounts;
 use super::{ComparisonReport, NamedDependence, ReportOptions};
 use crate::comparison::{Comparison, TrialRecord};
@@ -69,7 +71,9 @@ impl Comparison<'_> {
     fn gaps(&self, report: &ComparisonReport, options: &ReportOptions) -> Vec<ComparisonGap> {
         let InputCounts { inputs, trapped, unread, .. } = report.counts;
         let inputs = counted(inputs, "input");
-        let first = |class| report.inputs.iter().find(|it| it.is_equal && it.class == class);
+        let first = |class| {
+            report.inputs.iter().find(|it| it.is_equal && it.class == class && !it.is_accepted())
+        };
         let mut gaps = Vec::new();
         if let Some(first) = first(RunClass::Trapped).filter(|_| options.search.is_none()) {
             let summary = format!("a guest traps on {trapped} of {inputs}");
@@ -88,6 +92,12 @@ impl Comparison<'_> {
                 format!("the inputs include {}", counted(options.programs.len() as u64, "program"));
             let remedy = "it is no guest, and has not run; compare with its results by --expected";
             gaps.push(ComparisonGap::with_example(summary, first.display(), remedy));
+        }
+        for links in options.left_out.iter().filter(|it| it.code == LeftOutReason::DirectoryLink) {
+            let summary =
+                format!("the inputs lack {}", counted(links.paths.len() as u64, "linked folder"));
+            let remedy = "name it too, or leave it out with --exclude";
+            gaps.push(ComparisonGap::with_example(summary, &links.paths[0], remedy));
         }
         let unused = self.expected.as_ref().map(|it| it.unused(&self.inputs)).unwrap_or_default();
         if let Some(first) = unused.first() {
@@ -159,9 +169,23 @@ impl Comparison<'_> {
         let mut remarks = Vec::new();
         if let Some(search) = options.search {
             let sought = if self.guests.len() > 1 { "difference" } else { "trap" };
-            remarks.push(format!("no {sought} in {}", counted(search.compared, "input")));
+            let other = if report.counts.accepted > 0 { "other " } else { "" };
+            remarks.push(format!("no {other}{sought} in {}", counted(search.compared, "input")));
         }
-        remarks.extend(self.rules.tolerance.map(|it| format!("within --tolerance {it:e}")));
+        let obsolete =
+            report.inputs.iter().filter(|it| it.acceptance == Some(Acceptance::Obsolete));
+        // The other rules of selection are the user's, or have a gap of their own.
+        let unseen = [LeftOutReason::Hidden, LeftOutReason::OtherExtension];
+        let left_out = options.left_out.iter().filter(|group| unseen.contains(&group.code));
+        for (count, noun, state) in [
+            (report.counts.accepted, "finding", "accepted"),
+            (options.search.map_or(0, |it| it.excused), "input", "with an accepted cause"),
+            (obsolete.count() as u64, "accepted file", "without a difference"),
+            (left_out.map(|group| group.paths.len() as u64).sum(), "path", "left out"),
+        ] {
+            remarks.extend((count > 0).then(|| format!("{} {state}", counted(count, noun))));
+        }
+        remarks.extend(self.rules.tolerance.map(|it| format!("within --tolerance {it}")));
         if !report.dependences.is_empty() {
             remarks.push("but only with the same seed and time; --strict refuses that".to_owned());
         }

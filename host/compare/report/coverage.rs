@@ -2,27 +2,37 @@
 
 use compute_interface::figures::counted;
 use compute_sandbox::{OutputSource, SCRIPT_ASSET};
-use serde::Serialize;
+use serde::{Serialize, Serializer};
 
 use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineSample;
 use crate::guest::ComparedGuest;
 use crate::hidden::{HiddenInput, Variations};
+use crate::numbers::Tolerance;
 use crate::result::KnownFiles;
 use crate::rules::Aspect;
 
 #[derive(Serialize)]
 pub struct Coverage {
     pub compared: Vec<Aspect>,
-    pub tolerance: Option<f64>,
+    /// The relative part.
+    #[serde(serialize_with = "relative_part")]
+    pub tolerance: Option<Tolerance>,
+    absolute_tolerance: Option<f64>,
     pub answer_codes: Vec<i32>,
     #[serde(skip)]
     pub ignores_rejected: bool,
+    #[serde(skip)]
+    pub are_rejections_equal: bool,
     pub not_compared: Vec<String>,
     pub seed: u64,
     pub time: String,
     pub varied: Vec<VariedInputs>,
     pub guests: Vec<GuestEngines>,
+}
+
+fn relative_part<S: Serializer>(tolerance: &Option<Tolerance>, to: S) -> Result<S::Ok, S::Error> {
+    tolerance.map(|it| it.relative).serialize(to)
 }
 
 #[derive(Serialize)]
@@ -55,6 +65,11 @@ impl Coverage {
         let mut coverage = Self {
             compared: comparison.rules.aspects.clone(),
             tolerance: comparison.rules.tolerance,
+            absolute_tolerance: comparison
+                .rules
+                .tolerance
+                .map(|it| it.absolute.unwrap_or(it.relative)),
+            are_rejections_equal: comparison.rules.are_rejections_equal,
             answer_codes: comparison.rules.answer_codes.clone(),
             ignores_rejected: comparison.rules.ignores_rejected,
             not_compared: omissions(comparison, records),
@@ -127,6 +142,9 @@ fn omissions(comparison: &Comparison<'_>, records: &[TrialRecord]) -> Vec<String
     if comparison.rules.ignores_rejected {
         let first = &comparison.side_names()[0];
         omissions.push(format!("inputs that {first} rejects (--ignore-rejected)"));
+    }
+    if comparison.rules.are_rejections_equal {
+        omissions.push("the results for inputs that all reject (--equal-rejections)".to_owned());
     }
     let prints_to_log = |guest: &ComparedGuest| {
         let world = &guest.settings.world;

@@ -42,9 +42,13 @@ impl Comparison<'_> {
         &self,
         records: &'a [TrialRecord],
         options: &ReportOptions,
+        report: &ComparisonReport,
     ) -> Vec<(&'a TrialRecord, Symptom)> {
         let (named, findings) = options.split(records);
-        let with_symptoms = |record| self.symptoms(record).into_iter().map(move |it| (record, it));
+        let with_symptoms = |record: &'a TrialRecord| {
+            let is_shown = move |_: &Symptom| !report.inputs[record.trial.input].is_accepted();
+            self.symptoms(record).into_iter().filter(is_shown).map(move |it| (record, it))
+        };
         let mut chosen: Vec<_> = findings.iter().flat_map(with_symptoms).collect();
         let mut seen: HashMap<Symptom, usize> = HashMap::new();
         let mut ranked = Vec::new();
@@ -68,7 +72,7 @@ impl Comparison<'_> {
         options: &ReportOptions,
         report: &mut ComparisonReport,
     ) {
-        let ranked = self.to_explain(records, options);
+        let ranked = self.to_explain(records, options, report);
         self.begin_phase("differences examined", ranked.len());
         let mut file_names = HashSet::new();
         for (number, (record, symptom)) in (1..).zip(ranked) {

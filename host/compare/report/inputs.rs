@@ -3,6 +3,7 @@
 use compute_layout::Verdict;
 use serde::Serialize;
 
+use super::accepted::Acceptance;
 use super::{ReportOptions, as_fields};
 use crate::comparison::{Comparison, TrialRecord};
 use crate::result::RunClass;
@@ -15,12 +16,20 @@ pub struct InputVerdict {
     pub class: RunClass,
     /// Whether all sides agree, and have rejected it.
     is_rejected: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) acceptance: Option<Acceptance>,
     /// Whether all sides have the same result. The verdict may object to that result.
     #[serde(skip)]
     pub(super) is_equal: bool,
     /// The most that a side has used.
     #[serde(skip)]
     pub gas: u64,
+}
+
+impl InputVerdict {
+    pub fn is_accepted(&self) -> bool {
+        self.acceptance == Some(Acceptance::Accepted)
+    }
 }
 
 #[derive(Default, Serialize)]
@@ -38,6 +47,7 @@ pub struct InputCounts {
     pub different: u64,
     /// A side has no result.
     pub stopped: u64,
+    pub accepted: u64,
 }
 
 impl InputCounts {
@@ -51,6 +61,7 @@ impl InputCounts {
                 _ => &mut counts.undecided,
             } += 1;
             *match (input.is_equal, input.class) {
+                _ if input.is_accepted() => &mut counts.accepted,
                 (false, _) if matches!(input.verdict, Verdict::Disagree(_)) => {
                     &mut counts.different
                 }
@@ -92,6 +103,7 @@ impl Comparison<'_> {
             verdict,
             class,
             is_rejected: is_equal && class == RunClass::Rejected,
+            acceptance: None,
             is_equal,
             gas: record.sides.iter().flatten().filter_map(|side| side.gas).max().unwrap_or(0),
         }

@@ -1,4 +1,5 @@
 //! The report as JUnit XML: a test case for each input, and one for a verdict that no input has.
+//! Accepted findings and left-out paths are skipped cases.
 
 use std::mem::discriminant;
 
@@ -13,40 +14,70 @@ use super::text::explanation_text;
 pub const JUNIT_START: &str =
     "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites><testsuite name=\"compare\"";
 
-/// GitLab shows only the text of a failure, and drops tests with equal class and name.
-fn test_case(class: &str, name: &str, verdict: &Verdict, details: &str) -> Markup {
-    let message = printable(verdict.why().unwrap_or_default());
-    let details = if details.is_empty() { &message } else { details };
-    let kind = verdict.word();
-    html! {
-        testcase classname=(printable(class)) name=(printable(name)) {
-            @match verdict {
-                Verdict::Agree => {},
-                Verdict::Disagree(_) => failure type=(kind) message=(message) { (details) },
-                _ => error type=(kind) message=(message) { (details) },
+struct TestCase<'a> {
+    name: &'a str,
+    verdict: &'a Verdict,
+    /// The reason why it is skipped.
+    skipped: Option<&'a str>,
+}
+
+impl TestCase<'_> {
+    /// GitLab shows only the text of a failure, and drops tests with equal class and name. Other
+    /// readers need a time.
+    fn markup(&self, class: &str, details: &str) -> Markup {
+        let message = printable(self.verdict.why().unwrap_or_default());
+        let details = if details.is_empty() { &message } else { details };
+        let kind = self.verdict.word();
+        html! {
+            testcase classname=(printable(class)) name=(printable(self.name)) time="0" {
+                @match self.verdict {
+                    Verdict::Agree => @if let Some(why) = self.skipped { skipped message=(why) {} },
+                    Verdict::Disagree(_) => failure type=(kind) message=(message) { (details) },
+                    _ => error type=(kind) message=(message) { (details) },
+                }
             }
+            "\n"
         }
-        "\n"
     }
 }
 
 impl ComparisonReport {
-    pub fn junit(&self) -> String {
-        let mut cases: Vec<_> = self.inputs.iter().map(|it| (&*it.input, &it.verdict)).collect();
-        if !cases.iter().any(|(_, verdict)| discriminant(*verdict) == discriminant(&self.verdict)) {
-            cases.push(("all inputs", &self.verdict));
+    fn test_cases(&self) -> Vec<TestCase<'_>> {
+        let mut cases = Vec::from_iter(self.inputs.iter().map(|it| TestCase {
+            name: &it.input,
+            verdict: &it.verdict,
+            skipped: it.is_accepted().then_some("an accepted finding"),
+        }));
+        if !cases.iter().any(|it| discriminant(it.verdict) == discriminant(&self.verdict)) {
+            cases.push(TestCase { name: "all inputs", verdict: &self.verdict, skipped: None });
         }
-        let class = format!("compare {}", self.guest_names());
+        for group in &self.left_out {
+            let skipped = Some(group.reason);
+            cases.extend(group.paths.iter().map(|name| TestCase {
+                name,
+                verdict: &Verdict::Agree,
+                skipped,
+            }));
+        }
+        cases
+    }
+
+    pub fn junit(&self) -> String {
+        let cases = self.test_cases();
+        // Jenkins splits a class at its last dot.
+        let class = format!("compare {}", self.guest_names()).replace('.', "_");
         let tests = cases.len();
-        let failures = cases.iter().filter(|(_, it)| matches!(it, Verdict::Disagree(_))).count();
-        let errors = cases.iter().filter(|(_, it)| **it != Verdict::Agree).count() - failures;
+        let failures = cases.iter().filter(|it| matches!(it.verdict, Verdict::Disagree(_))).count();
+        let errors = cases.iter().filter(|it| *it.verdict != Verdict::Agree).count() - failures;
+        let skipped = cases.iter().filter(|it| it.skipped.is_some()).count();
         let mut xml = format!(
-            "{JUNIT_START} tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\">\n"
+            "{JUNIT_START} tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" \
+             skipped=\"{skipped}\" time=\"0\">\n"
         );
-        for (index, (name, verdict)) in cases.into_iter().enumerate() {
+        for (index, case) in cases.iter().enumerate() {
             let explained = self.differences.iter().filter(|it| it.index == index);
             let details: String = explained.map(explanation_text).collect();
-            xml += &test_case(&class, name, verdict, &details).into_string();
+            xml += &case.markup(&class, &details).into_string();
         }
         xml += &html! { system-out { (self.summary()) (self.conclusion()) } }.into_string();
         // XML forbids these two, like the control characters that are escaped already.

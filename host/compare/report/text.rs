@@ -141,9 +141,10 @@ impl ComparisonReport {
         let mut text = String::new();
         rows(&mut text, "guests", [self.guest_names()]);
         rows(&mut text, "inputs", [self.input_line()]);
-        let numbers = coverage.tolerance.map(|it| format!("numbers within --tolerance {it:e}"));
+        let numbers = coverage.tolerance.map(|it| format!("numbers within --tolerance {it}"));
         rows(&mut text, "compared", [Aspect::list(&coverage.compared)].into_iter().chain(numbers));
         rows(&mut text, "not compared", coverage.not_compared.clone());
+        rows(&mut text, "left out", self.left_out.iter().map(ToString::to_string));
         let mut world = format!("--seed {} --time {}", coverage.seed, coverage.time);
         for varied in &coverage.varied {
             world += &format!("; {} with another {}", varied.inputs, varied.name.name());
@@ -183,6 +184,7 @@ impl ComparisonReport {
         let counts = &self.counts;
         let rejected = match self.coverage.ignores_rejected {
             true => "rejected and ignored",
+            false if self.coverage.are_rejections_equal => "rejected by all",
             false => "rejected by all in the same way",
         };
         let classes = list(&[
@@ -190,12 +192,17 @@ impl ComparisonReport {
             (counts.trapped, "trapped"),
             (counts.unread, "unread"),
         ]);
-        let mut equal = format!("{} equal", counts.inputs - counts.different - counts.stopped);
+        let others = [
+            (counts.different, "different"),
+            (counts.stopped, "undecided"),
+            (counts.accepted, "accepted"),
+        ];
+        let mut equal =
+            format!("{} equal", counts.inputs - others.iter().map(|it| it.0).sum::<u64>());
         if !classes.is_empty() {
             equal += &format!(" ({})", classes.join(", "));
         }
-        let others = list(&[(counts.different, "different"), (counts.stopped, "undecided")]);
-        [vec![equal], others].concat().join(", ")
+        [vec![equal], list(&others)].concat().join(", ")
     }
 
     fn engine_lines(&self) -> Vec<String> {

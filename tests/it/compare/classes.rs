@@ -1,6 +1,10 @@
 //! The classes of runs, and the options that say what an answer is.
 
-use super::{COPY, ENDLESS, FAIL, SAVE, SAY, guest, on_words, report, says, workplace};
+use serde_json::json;
+
+use super::{
+    COPY, ENDLESS, FAIL, SAVE, SAY, SHOW, guest, if_long, on_words, report, says, workplace,
+};
 
 #[test]
 fn each_pair_of_classes_has_its_verdict_and_is_shrunk() {
@@ -82,10 +86,81 @@ fn numbers_can_have_a_tolerance() {
         ["old.wat new.wat in", "new.wat in --expected want", "old.wat new.wat in --search=50"]
     {
         let within = |it: &str| here.run(&format!("compare {line} --tolerance {it}"));
-        says(&within("1e-5"), 1, &["--tolerance 1e-4 accepts that"]);
+        says(&within("1e-5"), 1, &["--tolerance 1e-4,0 accepts that"]);
         says(&within("0.0001"), 0, &["within --tolerance 1e-4"]);
     }
     here.run("compare old.wat in --tolerance nan").is_error("such as 1e-9");
+}
+
+#[test]
+fn a_suggested_tolerance_keeps_small_numbers_apart() {
+    let here = workplace();
+    let compare = |old: &str, new: &str, options: &str| {
+        guest(&here, "old", old, &format!("{COPY} {SAY}"));
+        guest(&here, "new", new, &format!("{COPY} {SAY}"));
+        here.run(&format!("compare old.wat new.wat in/a.txt --engines winch {options}"))
+    };
+    let far = compare("0.0004", "0.0009", "");
+    assert!(far.code == 1 && !far.stdout.contains("--tolerance"), "{far:?}");
+    says(&compare("0.0004", "0.0009", "--tolerance 1e-3"), 0, &["0.0004 equals 0.0009 only"]);
+    says(&compare("0.0004", "0.0009", "--tolerance 1e-3,0"), 1, &[]);
+    says(&compare("1e-05", "0.00001", ""), 1, &["notation", "--tolerance 0 accepts"]);
+    says(&compare("1e-05", "0.00001", "--tolerance 0"), 0, &[]);
+}
+
+#[test]
+fn rejections_can_be_equal_whatever_they_print() {
+    let here = workplace();
+    guest(&here, "old", "too long", &if_long(&format!("{SAY} {FAIL}")));
+    guest(&here, "new", "bad", &if_long(&format!("{SAY} (call $proc_exit (i32.const 2))")));
+    guest(&here, "trap", "", &if_long("unreachable"));
+    says(&here.run("compare old.wat new.wat in --engines winch"), 1, &[]);
+    for (guests, code) in [("old.wat new.wat", 0), ("old.wat copy.wat", 1), ("old.wat trap.wat", 1)]
+    {
+        for search in ["", "--search=300"] {
+            let line = format!("compare {guests} in --engines winch --equal-rejections {search}");
+            says(&here.run(&line), code, &["(--equal-rejections)"]);
+        }
+    }
+}
+
+#[test]
+fn each_guest_can_have_arguments_of_its_own() {
+    let here = workplace();
+    let sizes = "(drop (call $args_sizes_get (i32.const 1024) (i32.const 1028)))";
+    guest(&here, "args", "", &format!("{COPY} {sizes} {SHOW}"));
+    let compare = |it: &str| here.run(&format!("compare args.wat args.wat in/a.txt --arg a {it}"));
+    let texts = ["args.wat and args.wat --fast differ", "--arg a --seed", "--arg a --arg --fast"];
+    says(&compare("--guest-arg 2=--fast"), 1, &texts);
+    says(&compare("--guest-arg 1=x --guest-arg 2=y"), 0, &["args.wat x, args.wat y"]);
+    compare("--guest-arg 3=x").is_error("the numbers 1 to 2");
+}
+
+#[test]
+fn left_out_inputs_stand_beside_the_verdict() {
+    let here = workplace();
+    here.file("more/c.txt", "3");
+    std::os::unix::fs::symlink("../more", here.path("in/link")).unwrap();
+    let compare =
+        |it: &str| here.run(&format!("compare copy.wat copy.wat --engines winch in {it}"));
+    says(&compare("--junit r.xml"), 0, &["agree: but the inputs lack 1 linked folder"]);
+    let junit = std::fs::read_to_string(here.path("r.xml")).unwrap();
+    assert!(junit.contains("skipped=\"1\"") && junit.contains("in/link"), "{junit}");
+    says(&compare("--require-all"), 2, &["in/link"]);
+    says(&compare("more --require-all"), 0, &["4 equal"]);
+    says(&compare("--exclude link --require-all"), 0, &["3 equal"]);
+    assert_eq!(here.run("run copy.wat in --out out").code, 0);
+    let verify = "verify out in --module copy.wat --engines wasmi --require-all";
+    says(&here.run(verify), 2, &["inputs without a result: 1"]);
+    says(&here.run(&format!("{verify} --exclude link")), 0, &[]);
+
+    here.file("in/one.slice", "1");
+    says(&compare("--exclude link --require-all"), 0, &["agree: 3 paths left out"]);
+    let groups = &report(&here, "copy.wat copy.wat in --engines winch")["left_out"];
+    assert_eq!(
+        (&groups[0]["code"], &groups[1]["paths"]),
+        (&json!("other_extension"), &json!(["in/link"]))
+    );
 }
 
 #[test]

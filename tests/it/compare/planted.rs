@@ -26,8 +26,12 @@ fn main() {
 }"#;
 
 pub fn build(here: &Workplace, name: &str, source: &str, option: &str) {
+    build_for("wasm32-wasip2", here, name, source, option);
+}
+
+pub fn build_for(target: &str, here: &Workplace, name: &str, source: &str, option: &str) {
     let mut rustc = Command::new("rustc");
-    rustc.args(["--edition=2024", "--target=wasm32-wasip2", "-Awarnings", option]);
+    rustc.args(["--edition=2024", "--target", target, "-Awarnings", option]);
     rustc.arg("-Coverflow-checks=off").arg(here.file(format!("{name}.rs"), source));
     rustc.arg("--out-dir").arg(here.path("")).current_dir(root());
     Ran::of(rustc).output();

@@ -55,7 +55,7 @@ fn junit_has_each_input_and_the_verdict() {
         assert_eq!(here.run(&format!("compare copy.wat new.wat {line} --junit ci/r.xml")).code, 1);
         let script = "import xml.etree.ElementTree as E; suite = E.parse('ci/r.xml').getroot()[0]; \
             case = suite.find('testcase[failure]'); \
-            assert case.get('classname') == 'compare copy.wat, new.wat'; \
+            assert case.get('classname') == 'compare copy_wat, new_wat' and case.get('time'); \
             print(suite.get('tests'), case.get('name'), '+<&]]>' in case[0].text)";
         let mut python = Command::new("python3");
         python.args(["-c", script]).current_dir(here.path(""));

@@ -8,11 +8,11 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::planted::build;
-use super::{ENDLESS, FAIL, SAY, guest, on_words, report, says, workplace};
-use crate::support::{Workplace, require, root, wait_until};
+use super::{CLOCK, ENDLESS, FAIL, RANDOM, SAVE, SAY, guest, on_words, report, says, workplace};
+use crate::support::{Workplace, require, root, size, wait_until};
 
 /// Returns the kind and the content of each finding.
-fn findings(here: &Workplace, report: &Value) -> Vec<String> {
+pub fn findings(here: &Workplace, report: &Value) -> Vec<String> {
     let describe = |finding: &Value| {
         let bytes = fs::read(here.path(finding["path"].as_str().unwrap())).unwrap();
         format!("{} {}", finding["kind"].as_str().unwrap(), bytes.escape_ascii())
@@ -23,7 +23,7 @@ fn findings(here: &Workplace, report: &Value) -> Vec<String> {
     all
 }
 
-fn names_in(here: &Workplace, directory: &str) -> BTreeSet<std::ffi::OsString> {
+pub fn names_in(here: &Workplace, directory: &str) -> BTreeSet<std::ffi::OsString> {
     fs::read_dir(here.path(directory)).unwrap().map(|it| it.unwrap().file_name()).collect()
 }
 
@@ -113,6 +113,126 @@ fn one_guest_is_searched_for_traps_and_costly_inputs() {
     says(&here.run("compare one.wat in --coverage"), 0, &["- has: 1 of"]);
     here.run(&format!("{line} --memory 64KiB")).is_error("raise --memory");
     here.run(&format!("{line} --corpus in/a.txt")).is_error("cannot write to the corpus");
+}
+
+/// The guests change between the days, so that the corpus has inputs of other builds.
+#[test]
+fn a_search_is_as_strict_as_a_comparison_of_its_corpus() {
+    let rank = |report: &Value| {
+        ["agree", "unverifiable", "disagree"]
+            .iter()
+            .position(|it| report["verdict"] == *it)
+            .unwrap()
+    };
+    let odd =
+        format!("{RANDOM} (if (i32.and (i32.load (i32.const 1024)) (i32.const 1)) (then {SAY}))");
+    let bodies = ["", "", RANDOM, CLOCK, &odd, SAY, FAIL, ENDLESS, "unreachable"];
+    let mut objections = 0;
+    for seed in 0..size(6, 60) {
+        let (here, mut rng) = (workplace(), fastrand::Rng::with_seed(seed));
+        for inputs in [1_500, 0] {
+            let [old, new, both] = [(); 3].map(|()| rng.choice(bodies).unwrap());
+            let new = if rng.u8(..3) == 0 { new } else { old };
+            guest(&here, "old", "odd", &on_words(&[(b"word", old), (b"both", both)]));
+            guest(&here, "new", "odd", &on_words(&[(b"word", new), (b"both", both)]));
+            let strictness = rng.choice(["--strict", "--strict --require-all", ""]).unwrap();
+            let line = format!("old.wat new.wat in --engines winch --gas 2M {strictness}");
+            let search = report(&here, &format!("{line} --search={inputs} --corpus kept"));
+            let plain = report(&here, &line.replace(" in ", " in kept "));
+            assert!(rank(&search) >= rank(&plain), "seed {seed}:\n{search}\n{plain}");
+            objections += rank(&plain);
+        }
+    }
+    assert!(objections > 5);
+}
+
+#[test]
+fn a_dependence_of_rare_inputs_is_found() {
+    let here = workplace();
+    for (body, on) in [(RANDOM, "seed"), (CLOCK, "time")] {
+        guest(&here, "tie", "", &on_words(&[(b"word", body)]));
+        let line = "tie.wat in --search=500 --engines winch";
+        says(&here.run(&format!("compare {line}")), 0, &["only with the same seed and time"]);
+        let found = report(&here, &format!("{line} --strict"));
+        assert_eq!(
+            (&found["verdict"], &found["dependences"][0]["on"]),
+            (&json!("disagree"), &json!(on))
+        );
+        assert!(findings(&here, &found)[0].starts_with("dependence"), "{found}");
+    }
+}
+
+#[test]
+fn a_minimal_corpus_has_the_same_coverage() {
+    let here = workplace();
+    guest(&here, "one", "", &on_words(&[(b"word", SAY), (b"more", SAVE)]));
+    for number in 0..200 {
+        here.file(format!("in/{number}.txt"), format!("word {number}"));
+    }
+    here.file("in/rare.txt", "more");
+    let coverage = |inputs: &str| {
+        report(&here, &format!("one.wat {inputs} --engines winch"))["coverage"].take()
+    };
+    assert_eq!(coverage("in --minimize small"), coverage("small --coverage"));
+    assert!(names_in(&here, "small").len() < 12);
+    here.run("compare one.wat in --minimize small").is_error("is not empty");
+}
+
+/// Without its hints, each of these needs far more than 100,000 inputs.
+#[test]
+fn branch_tables_and_changed_data_guide_the_search() {
+    let here = workplace();
+    let step = |inner: String, (at, case): (usize, &u32)| {
+        let index =
+            format!("(i32.sub (i32.load offset={} (i32.const 1024)) (i32.const {case}))", 4 * at);
+        format!("(block (block (br_table 0 1 {index})) {inner})")
+    };
+    let tables = [0x5eed_c0de, 0x1bad_f00d].iter().enumerate().fold(SAY.to_owned(), step);
+    guest(&here, "new", "odd", &format!("(call $read) {tables} (call $show)"));
+    here.file("seed", "abcdefgh");
+    let search = |old| report(&here, &format!("{old} new.wat seed --search=5000 --engines winch"));
+    assert_eq!(search("copy.wat")["verdict"], "disagree");
+
+    // A subtraction records no operands.
+    let is_word = "(i32.eqz (i32.sub (i32.load (i32.const 1024)) (i32.load (i32.const 256))))";
+    let body = format!("(call $read) (if {is_word} (then {FAIL})) (call $show)");
+    guest(&here, "old", "\\00\\81\\93\\a5", &body);
+    guest(&here, "new", "\\00\\81\\93\\b7", &body);
+    assert_eq!(search("old.wat")["verdict"], "disagree");
+}
+
+#[test]
+fn the_strings_of_a_component_guide_the_search() {
+    if !require("wasm32-wasip2") {
+        return;
+    }
+    let here = Workplace::new();
+    here.file("seed", "plain");
+    // Only the sum of all differences is compared.
+    let source = r#"fn main() {
+        let text = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
+        let word = std::hint::black_box("zucchini!").bytes().zip(text.bytes().chain([0; 9]));
+        assert!(word.map(|(one, other)| one.abs_diff(other) as u32).sum::<u32>() != 0);
+    }"#;
+    build(&here, "word", source, "-O");
+    let found = report(&here, "word.wasm seed --search=10000 --engines winch");
+    assert_eq!(findings(&here, &found), ["trap zucchini!"]);
+}
+
+#[test]
+fn the_arguments_of_a_function_keep_their_types() {
+    let here = Workplace::new();
+    here.file("app.wat", fs::read(root().join("tests/vectors/link-v2-parts.wat")).unwrap());
+    for (function, seed) in
+        [("echo", "not JSON"), ("echo-shape", "\"none\""), ("boxed", "{\"number\": 1}")]
+    {
+        here.file("seed", seed);
+        let found = report(
+            &here,
+            &format!("app.wat seed --invoke {function} --search=1000 --engines winch"),
+        );
+        assert!(found["search"]["answered"].as_u64().unwrap() > 800, "{function}: {found}");
+    }
 }
 
 /// Returns a worker of the search, once it is confined.

@@ -79,8 +79,8 @@ impl StoredModules {
     }
 
     /// Moves a name to a stored module, by default to its latest earlier build. The name keeps its
-    /// owner, and a token's name leads only to a module of that token. Returns `None` if there is no
-    /// such module.
+    /// owner, and a token's name leads only to a module of that token. Returns `None` if there is
+    /// no such module.
     #[doc(hidden)]
     pub fn roll_back(
         &self,

@@ -1,0 +1,94 @@
+//! `--accept`: findings that the user has reviewed fail nothing while their results stay the same.
+
+use std::collections::HashSet;
+
+use compute_layout::Verdict;
+use serde::Serialize;
+
+use super::{ComparisonReport, ReportOptions};
+use crate::comparison::{Comparison, TrialRecord};
+use crate::finding_name::{RecordedResults, content_digits};
+use crate::result::RunClass;
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Acceptance {
+    Accepted,
+    /// The results are not those that the file's name records.
+    Changed,
+    /// The file shows nothing any more.
+    Obsolete,
+}
+
+impl Comparison<'_> {
+    /// `marks` are those of the first trial of each input.
+    pub(super) fn accept(
+        &self,
+        records: &[TrialRecord],
+        marks: &[String],
+        options: &ReportOptions,
+        report: &mut ComparisonReport,
+    ) {
+        let first = options.split(records).0.len();
+        let mut accepted = HashSet::new();
+        for (index, content) in (first..).zip(&options.accepted) {
+            let (acceptance, warning) = self.acceptance(&records[index], content, &marks[index]);
+            let input = &mut report.inputs[index];
+            report.warnings.extend(warning.map(|warning| format!("`{}` {warning}", input.input)));
+            input.acceptance = Some(acceptance);
+            if acceptance == Acceptance::Accepted {
+                accepted.insert((&content[..], &marks[index]));
+            }
+        }
+        // A copy of an accepted file is accepted too.
+        let bytes_max = options.accepted.iter().map(Vec::len).max().unwrap_or(0) as u64;
+        for (index, input) in report.inputs.iter_mut().enumerate() {
+            let is_copy = || {
+                let content = self.inputs[index].read(bytes_max);
+                content.is_ok_and(|content| accepted.contains(&(&content[..], &marks[index])))
+            };
+            if input.acceptance == Some(Acceptance::Accepted)
+                || !self.symptoms(&records[index]).is_empty() && is_copy()
+            {
+                (input.verdict, input.acceptance) = (Verdict::Agree, Some(Acceptance::Accepted));
+            }
+        }
+    }
+
+    /// Also returns the end of a warning about the file.
+    fn acceptance(
+        &self,
+        record: &TrialRecord,
+        content: &[u8],
+        marks: &str,
+    ) -> (Acceptance, Option<String>) {
+        let input = &self.inputs[record.trial.input];
+        let traps = record.sides.iter().flatten().any(|side| side.class == RunClass::Trapped);
+        let name = || {
+            let kind = if traps { "trap" } else { "difference" };
+            let name = format!("{kind}-{}-{marks}", content_digits(content));
+            let extension = input.file.source.extension().unwrap_or_default();
+            std::path::Path::new(&name).with_extension(extension).display().to_string()
+        };
+        match RecordedResults::of(input, content) {
+            RecordedResults::Costly if record.judgement.mismatches.is_empty() && !traps => {
+                (Acceptance::Accepted, None)
+            }
+            _ if self.symptoms(record).is_empty() => (
+                Acceptance::Obsolete,
+                Some("shows no difference and no trap; remove it".to_owned()),
+            ),
+            RecordedResults::Marks(recorded) if recorded == marks => (Acceptance::Accepted, None),
+            recorded => {
+                let why = match recorded {
+                    RecordedResults::Marks(_) => "has other results than were accepted",
+                    _ => {
+                        "is not accepted, because its name does not record its content and results"
+                    }
+                };
+                let warning = format!("{why}; if its results are right, rename it to `{}`", name());
+                (Acceptance::Changed, Some(warning))
+            }
+        }
+    }
+}
