@@ -196,8 +196,8 @@ impl Comparison<'_> {
         let worst = NumberPair::worst(equal().filter_map(|record| record.worst_numbers));
         let worst = worst.filter(|pair| pair.relative() > tolerance.relative)?;
         let record = equal().find(|record| record.worst_numbers == Some(worst))?;
-        let (input, [one, other]) =
-            (self.inputs[record.trial.input].file.source.display(), worst.0);
+        let input = self.inputs[record.trial.input].file.source.display();
+        let [one, other] = worst.0;
         Some(format!(
             "for `{input}`, {one:?} equals {other:?} only because the tolerance is absolute below \
              1; `--tolerance {tolerance},0` is always relative"

@@ -75,7 +75,8 @@ impl Comparison<'_> {
         let mut examples = Vec::new();
         for (symptom, record, inputs) in grouped(symptoms) {
             let bytes = self.example(record, &symptom, options.accepted)?;
-            let (index, class) = (record.trial.input, Some(record.class()));
+            let index = record.trial.input;
+            let class = Some(record.class());
             examples.push(ScreenedInput { index, class, bytes, inputs });
         }
         let dependences = varied.iter().flat_map(|record| {
@@ -83,7 +84,8 @@ impl Comparison<'_> {
             all.map(move |it| ((it.side, it.on), record))
         });
         for (_, record, inputs) in grouped(dependences.collect()) {
-            let (index, bytes) = (record.trial.input, self.bytes_of(record)?);
+            let index = record.trial.input;
+            let bytes = self.bytes_of(record)?;
             examples.push(ScreenedInput { index, class: None, bytes, inputs });
         }
         let inputs = firsts.iter().filter(|record| !record.judgement.is_ignored).count();

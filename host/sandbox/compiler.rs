@@ -216,7 +216,8 @@ impl Compiler {
         let CompilerPlace::Child(children) = &self.0 else {
             return Ok(order.link(&work::binary_of(library)?));
         };
-        let (goal, origin) = (PrepareGoal::Binary, ModuleOrigin::Stranger);
+        let goal = PrepareGoal::Binary;
+        let origin = ModuleOrigin::Stranger;
         match children.request_linked(goal, limits, library, Some(order), origin)? {
             (Reply::Binary(linked), _) => Ok(Ok(linked)),
             (Reply::NotLinked(reason), _) => Ok(Err(reason)),

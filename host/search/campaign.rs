@@ -35,6 +35,13 @@ const SEED_SHARE: u8 = 8;
 const COSTLY_SHARE: u64 = 12;
 const COSTLY_SAMPLE: usize = 16;
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum SeedOrigin {
+    User,
+    /// An earlier search has made it.
+    Search,
+}
+
 pub struct SearchCampaign<'a> {
     pub corpus: SearchCorpus<'a>,
     pub report: SearchReport,
@@ -78,9 +85,10 @@ impl<'a> SearchCampaign<'a> {
         &mut self,
         pool: &mut SearchPool,
         seeds: &'b [ComparedInput],
-        are_users: bool,
+        origin: SeedOrigin,
         is_ended: &dyn Fn() -> bool,
     ) -> anyhow::Result<Vec<&'b ComparedInput>> {
+        let are_users = origin == SeedOrigin::User;
         let mut unjudged = Vec::new();
         let context = |seed: &ComparedInput| {
             format!("cannot record the coverage of `{}`", seed.file.source.display())

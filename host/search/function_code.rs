@@ -103,7 +103,8 @@ impl FunctionCode {
         name: Option<String>,
         places: &LinkedPlaces,
     ) -> wasmparser::Result<Self> {
-        let (mut shape, mut constants) = (Vec::new(), Vec::new());
+        let mut shape = Vec::new();
+        let mut constants = Vec::new();
         let mut operators = body.get_operators_reader()?;
         let mut global = None;
         while !operators.eof() {
@@ -136,7 +137,8 @@ impl FunctionCode {
                 }
                 _ if ACCESSES.contains(&wasm[start]) => {
                     let mut immediates = BinaryReader::new(&wasm[start + 1..end], start);
-                    let (_alignment, offset) = (immediates.read_u8()?, immediates.read_var_u64()?);
+                    let _alignment = immediates.read_u8()?;
+                    let offset = immediates.read_var_u64()?;
                     constants.push(places.of_offset(offset));
                 }
                 // The linker numbers the types too.

@@ -43,7 +43,8 @@ impl ProbedGuests<'_> {
         for (index, (job, program)) in self.jobs.iter().zip(&self.programs).enumerate() {
             let first_block = map.guests[index].start;
             let first_visit = visits.len();
-            let (mut outcome, mut output) = ("", Vec::new());
+            let mut outcome = "";
+            let mut output = Vec::new();
             let execute = |mut invocation: Invocation| {
                 if let Some(gas_max) = gas_max {
                     invocation.limits.gas = invocation.limits.gas.min(gas_max[index]);

@@ -116,7 +116,8 @@ impl SearchReport {
         self.omitted_findings = self.findings.len().saturating_sub(FINDINGS_MAX) as u64;
         self.findings.truncate(FINDINGS_MAX);
         for finding in &mut self.findings {
-            let (index, mut stem) = (comparison.inputs.len(), finding.path.display().to_string());
+            let index = comparison.inputs.len();
+            let mut stem = finding.path.display().to_string();
             let file = InputFile::regular(&finding.path.with_extension(&self.extension));
             comparison.inputs.push(ComparedInput::of_bytes(file, &finding.bytes));
             if finding.kind != FindingKind::Costly {

@@ -35,7 +35,9 @@ impl SearchReport {
             (number, ComparedInput::of_bytes(InputFile::regular(&self.file_name(&bytes)), &bytes))
         });
         let of_file = |file: &ComparedInput| (0, file.clone());
-        let (mut numbers, mut inputs, mut contents) = (Vec::new(), Vec::new(), HashSet::new());
+        let mut numbers = Vec::new();
+        let mut inputs = Vec::new();
+        let mut contents = HashSet::new();
         for (number, input) in
             findings.into_iter().map(of_file).chain(made).chain(files.into_iter().map(of_file))
         {

@@ -11,7 +11,7 @@ use compute_interface::figures::{count, counted};
 use compute_rerun::{EngineJob, SliceSource};
 use compute_sandbox::ComponentSummary;
 
-use crate::campaign::SearchCampaign;
+use crate::campaign::{SearchCampaign, SeedOrigin};
 use crate::cause::FindingKind;
 use crate::code_map::CodeMap;
 use crate::compiler::compile;
@@ -96,7 +96,7 @@ impl InputSearch {
     pub fn coverage(&self, comparison: &Comparison<'_>) -> anyhow::Result<SearchCoverage> {
         let mut campaign = self.campaign(0);
         let mut pool = SearchPool::start(&self.guests, comparison.threads)?;
-        campaign.add_seeds(&mut pool, &comparison.inputs, true, &|| false)?;
+        campaign.add_seeds(&mut pool, &comparison.inputs, SeedOrigin::User, &|| false)?;
         Ok(self.coverage_of(&campaign))
     }
 
@@ -110,12 +110,23 @@ impl InputSearch {
         let mut pool = SearchPool::start(&self.guests, comparison.threads)?;
         let ScreeningOptions { accepted, is_interrupted, .. } = options.screening;
         let users = comparison.inputs.len() - accepted.len();
-        campaign.add_seeds(&mut pool, &comparison.inputs[..users], true, is_interrupted)?;
+        campaign.add_seeds(
+            &mut pool,
+            &comparison.inputs[..users],
+            SeedOrigin::User,
+            is_interrupted,
+        )?;
         let bytes_max =
             (2 * campaign.seed_bytes).clamp(DEFAULT_BYTES_MIN, INPUT_BYTES_MAX as usize);
         campaign.report.bytes_max = options.bytes_max.unwrap_or(bytes_max);
-        campaign.add_seeds(&mut pool, &comparison.inputs[users..], false, is_interrupted)?;
-        let unjudged = campaign.add_seeds(&mut pool, options.earlier, false, is_interrupted)?;
+        campaign.add_seeds(
+            &mut pool,
+            &comparison.inputs[users..],
+            SeedOrigin::Search,
+            is_interrupted,
+        )?;
+        let unjudged =
+            campaign.add_seeds(&mut pool, options.earlier, SeedOrigin::Search, is_interrupted)?;
         campaign.report.extension =
             comparison.inputs[0].file.source.extension().unwrap_or_default().into();
 

@@ -24,7 +24,8 @@ struct TriagedInput {
 
 impl TriagedInput {
     fn explains(&self, other: &Self, is_narrow: bool) -> bool {
-        let (own, theirs) = (&self.group.cause, &other.group.cause);
+        let own = &self.group.cause;
+        let theirs = &other.group.cause;
         let is_difference = own.kind == FindingKind::Difference;
         let has_same_turn = own.turning_blocks.iter().any(|block| other.trial.reaches(*block));
         if own.kind != theirs.kind || own.place != theirs.place {

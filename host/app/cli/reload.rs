@@ -43,7 +43,8 @@ impl StartSettings {
 
     /// Returns a warning if the file has other settings now.
     fn changes(&self, data_dir: &DataDir) -> Option<String> {
-        let (Self(before), Self(now)) = (self, Self::read(data_dir));
+        let Self(before) = self;
+        let Self(now) = Self::read(data_dir);
         let keys = before.keys().chain(now.keys()).filter(|key| before.get(*key) != now.get(*key));
         let keys = Vec::from_iter(BTreeSet::from_iter(keys).iter().map(|key| format!("`{key}`")));
         let remedy =

@@ -123,12 +123,13 @@ impl SearchArgs {
         earlier: &[ComparedInput],
         report: &ReportOptions,
     ) -> anyhow::Result<SearchResults> {
+        let accepts = !self.accept.is_empty();
         let Some(inputs) = self.inputs() else {
-            let measure = || InputSearch::compile(comparison, false)?.coverage(comparison);
+            let measure = || InputSearch::compile(comparison, accepts)?.coverage(comparison);
             let coverage = self.coverage.then(measure).transpose()?;
             return Ok(SearchResults { coverage, shows_coverage: true, ..Default::default() });
         };
-        let search = InputSearch::compile(comparison, !self.accept.is_empty())?;
+        let search = InputSearch::compile(comparison, accepts)?;
         on_interrupt(end_search)?;
         let options = SearchOptions {
             inputs,

@@ -130,7 +130,8 @@ pub fn check(
     json: bool,
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    let (config, reader) = (session.node.config()?, guest::reader(session)?);
+    let config = session.node.config()?;
+    let reader = guest::reader(session)?;
     let Some(bytes) = read_linked(file, call, session)? else { return Ok(ExitStatus::No) };
     let report = while_showing("checking", || reader.report(&bytes));
     let report =

@@ -24,7 +24,8 @@ pub fn show(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result
         None => {
             let stored = reader.stored();
             let digest = stored.find(module).map_err(|error| guest::not_found(error, stored))?;
-            let (record, names) = (stored.record(&digest)?, stored.names_of(&digest)?);
+            let record = stored.record(&digest)?;
+            let names = stored.names_of(&digest)?;
             (digest, record, names, stored.earlier_builds(module, None)?, stored.read(&digest)?)
         }
     };

@@ -98,7 +98,8 @@ pub fn insert(records: &mut ProofChanges, record: &NewRecord<'_>) -> io::Result<
     }
     let NewRecord { author, is_audited, module_name, .. } = *record;
     if author.is_some() || module_name.is_some() {
-        let (author, module) = (author.cloned(), module_name.map(str::to_owned));
+        let author = author.cloned();
+        let module = module_name.map(str::to_owned);
         insert_note(records, sequence, &RunNote { mark: None, author, is_audited, module })?;
     }
     insert_log(records, sequence, &stored_part(proof.outcome(), log))?;

@@ -162,7 +162,8 @@ pub async fn list(
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Run).or_else(|_| caller.require(Permission::Upload))?;
     let limit = limit.unwrap_or(PAGE_MODULES);
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
+    let pools = service.pools.clone();
+    let tenant = caller.tenant.clone();
     let response = pools.on_disk(&tenant, move || {
         // Reserves memory first, so that all memory of the list is counted.
         let mut reservation =
@@ -213,7 +214,8 @@ pub async fn show(
     caller.require(Permission::Run).or_else(|_| caller.require(Permission::Upload))?;
     let format = negotiate::negotiate(&headers, &[ResponseFormat::Json, ResponseFormat::Wasm])?;
     let key = parse_key(&key)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
+    let pools = service.pools.clone();
+    let tenant = caller.tenant.clone();
     let response = pools.on_disk(&tenant, move || {
         let view = service.modules_of(&caller)?;
         let (key, digest) = view.resolve(&key)?;
@@ -260,7 +262,8 @@ pub async fn roll_back(
     Parameters(RollbackQuery { digest }): Parameters<RollbackQuery>,
 ) -> Result<Json<ModuleBody>, HttpProblem> {
     caller.require(Permission::Upload)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
+    let pools = service.pools.clone();
+    let tenant = caller.tenant.clone();
     let response = pools.on_disk(&tenant, move || {
         let view = service.modules_of(&caller)?;
         let (ModuleKey::Name(name), _) = view.resolve(&parse_key(&name)?)? else {
@@ -295,7 +298,8 @@ pub async fn remove(
 ) -> Result<Json<RemovedModuleBody>, HttpProblem> {
     caller.require(Permission::Upload)?;
     let key = parse_key(&key)?;
-    let (pools, tenant) = (service.pools.clone(), caller.tenant.clone());
+    let pools = service.pools.clone();
+    let tenant = caller.tenant.clone();
     let response = pools.on_disk(&tenant, move || {
         let view = service.modules_of(&caller)?;
         let (key, digest) = view.resolve(&key)?;

@@ -52,8 +52,8 @@ impl NodeRuns {
         list: &ListRuns,
     ) -> Result<RunPage, RunsError> {
         let Some(name) = &list.module else { return self.read_page(tenants, list, |_| true) };
-        let (filter, mut has_runs) =
-            (ModuleFilter::new(self.slices.runner(), tenants, name, list.is_isolated)?, false);
+        let filter = ModuleFilter::new(self.slices.runner(), tenants, name, list.is_isolated)?;
+        let mut has_runs = false;
         let page = self.read_page(tenants, list, |entry| {
             let is_admitted = filter.admits(&entry.summary, &entry.module);
             has_runs |= is_admitted;

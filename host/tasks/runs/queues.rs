@@ -209,7 +209,8 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         let module = workload.digest();
         // One damaged task must not fail a list. A request for its output gets the error.
         let mark = self.is_withdrawn(tenant, id).unwrap_or(false).then_some(RunMark::Withdrawn);
-        let (names, modules) = (K::names(&status.known.task), self.runner().modules());
+        let names = K::names(&status.known.task);
+        let modules = self.runner().modules();
         let [file_name, called] = [names.file, names.module].map(|it| Some(it?.to_string()));
         let summary = RunSummary {
             is_called_by_name: called.is_some(),

@@ -89,7 +89,8 @@ impl StoredModules {
         by: &str,
         now_ms: u64,
     ) -> Result<Option<NameMove>, StoredError> {
-        let (name, key) = (claim.name, ModuleKey::Name(claim.name.clone()));
+        let name = claim.name;
+        let key = ModuleKey::Name(claim.name.clone());
         self.change(|index| {
             let named = self.named(name)?.ok_or_else(|| StoredError::NotFound(key.clone()))?;
             check_name(index, claim, &tenant_of(by))?;

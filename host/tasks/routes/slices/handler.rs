@@ -53,8 +53,8 @@ pub async fn call(
     memory.hold(slice_head.len())?;
     slice.splice(..0, slice_head.iter().copied());
 
-    let (warning, slice) =
-        (head.warning.clone(), Slice::from_bytes(slice).with_names(head.names.clone()));
+    let warning = head.warning.clone();
+    let slice = Slice::from_bytes(slice).with_names(head.names.clone());
     let (mut job, options) = head.with_body(Vec::new(), Vec::new());
     let (module, now_ms) = (job.workload.digest(), service.now_ms());
     block_in_place(|| service.handlers.apply(&module, &mut job.settings, now_ms))

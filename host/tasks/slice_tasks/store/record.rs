@@ -96,7 +96,8 @@ enum EndKind {
 
 impl TaskRecord {
     pub fn new(task: &Task, arguments: StoredBlob, slice: StoredBlob) -> Self {
-        let (file, module) = (task.names.file.as_deref(), task.names.module.as_deref());
+        let file = task.names.file.as_deref();
+        let module = task.names.module.as_deref();
         Self {
             id: task.id,
             token: task.options.tenant.token().map(str::to_owned),
