@@ -7,23 +7,13 @@ from dataclasses import dataclass
 HEADER = "| task | result | ratio | peer |\n|---|---|---|---|"
 # Each task, with its subject and a pattern for its cases. The worst ratios belong here too.
 TASKS = [
-    ("`compare` two guests on 200 inputs", "compare", "two builds .*, 200 inputs .*"),
-    ("search eight pairs of guests for a difference (limit: 60 s)", "search", ".*, CPU time to the finding"),
-    ("send a growing folder for 14 days: bytes", "delivery", ".*: on the wire"),
-    ("its CPU time", "delivery", ".*: CPU time"),
-    ("send scattered changes of a database or disk image: bytes", "delivery", "scattered changes .*"),
-    ("resize an 11-megapixel photo", "images", "one photo"),
-    ("convert 3 s of 360p video to WebM", "video", ".* to webm, CPU time"),
-    ("its size at equal quality (PSNR)", "video", ".* to webm, size .*"),
-    ("convert the same to MP4", "video", ".* to mp4, CPU time"),
-    ("its size at equal quality (PSNR)", "video", ".* to mp4, size .*"),
-    ("pandas: `read_csv` and `groupby` on 100 MB", "agents", "`read_csv` .*"),
-    ("generate a token, 135M and 360M parameters", "language", ".* Q8_0, generated token"),
-    ("the same, a mixture of experts and 8B, random weights", "language", "(8B|MoE) .*, generated token"),
-    ("run an ONNX vision model", "onnx", ".*"),
     ("run 16 compute kernels, on average", "meter", "geometric mean of 16 kernels"),
-    ("run a Python component as a command", "components", ".* later run, as a command"),
     ("hash seven bytes as a command", "start", "one small slice"),
+    ("`compare` two guests on 200 inputs", "compare", "two builds .*, 200 inputs of 100 lines"),
+    ("send a growing folder for 14 days: bytes", "delivery", "scale 10: on the wire"),
+    ("the same: CPU time", "delivery", "scale 10: CPU time"),
+    ("send scattered changes of a database or disk image: bytes", "delivery", "scattered changes .*"),
+    ("generate a token of an LLM with 360M parameters", "language", "360M Q8_0, generated token"),
 ]
 
 
