@@ -26,6 +26,5 @@ jobs:
           fetch-depth: 0
       - uses: ./.github/actions/setup
       - run: .ci/run
-        env:
-          # A runner is promised 14 GB of disk, and incremental builds would take half of that.
-          CARGO_INCREMENTAL: 0
+      - run: df -h .
+        if: always()

@@ -34,3 +34,5 @@ jobs:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/setup
       - run: FULL_TESTS=1 .ci/run ${{ matrix.steps }}
+      - run: df -h .
+        if: always()

@@ -8,6 +8,8 @@ runs:
         git config --global --add safe.directory "$PWD"
         apt-get update -q
         apt-get install -qy python3-pip python3-venv
+        # A runner is promised 14 GB of disk, and incremental builds would take half of that.
+        echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
     - uses: actions/setup-node@v6
       with:
         node-version: 20
