@@ -42,6 +42,16 @@ pub enum SeedOrigin {
     Search,
 }
 
+/// The seeds, by the runs that they need beyond those of the search.
+#[derive(Default)]
+pub struct SortedSeeds<'a> {
+    /// A guest was stopped, or has not read the seed.
+    pub unjudged: Vec<&'a ComparedInput>,
+    /// A guest has read random bytes or a clock.
+    pub reading_hidden: Vec<&'a ComparedInput>,
+    pub others: Vec<&'a ComparedInput>,
+}
+
 pub struct SearchCampaign<'a> {
     pub corpus: SearchCorpus<'a>,
     pub report: SearchReport,
@@ -80,16 +90,15 @@ impl<'a> SearchCampaign<'a> {
     }
 
     /// Runs inputs as they are. The user's have the limits of the job, and set those of all others.
-    /// Returns those that the search cannot judge, because they were stopped or not read.
     pub fn add_seeds<'b>(
         &mut self,
         pool: &mut SearchPool,
         seeds: &'b [ComparedInput],
         origin: SeedOrigin,
         is_ended: &dyn Fn() -> bool,
-    ) -> anyhow::Result<Vec<&'b ComparedInput>> {
+    ) -> anyhow::Result<SortedSeeds<'b>> {
         let are_users = origin == SeedOrigin::User;
-        let mut unjudged = Vec::new();
+        let mut sorted = SortedSeeds::default();
         let context = |seed: &ComparedInput| {
             format!("cannot record the coverage of `{}`", seed.file.source.display())
         };
@@ -105,7 +114,11 @@ impl<'a> SearchCampaign<'a> {
             }
             let Some(reply) = pool.next(is_ended).with_context(|| context(oldest))? else { break };
             if reply.tally.stopped > 0 || reply.tally.unread > 0 {
-                unjudged.push(oldest);
+                sorted.unjudged.push(oldest);
+            } else if reply.proposals.iter().any(|proposal| proposal.reads_hidden) {
+                sorted.reading_hidden.push(oldest);
+            } else {
+                sorted.others.push(oldest);
             }
             for proposal in reply.proposals {
                 if are_users {
@@ -117,7 +130,7 @@ impl<'a> SearchCampaign<'a> {
                 self.corpus.merge(proposal, are_users)?;
             }
         }
-        Ok(unjudged)
+        Ok(sorted)
     }
 
     /// Merges the next task of a search of so many `inputs`. Returns `false` at its end.

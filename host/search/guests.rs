@@ -97,6 +97,8 @@ impl ProbedGuests<'_> {
             ignored: judgement.is_ignored.into(),
             stopped: (kind == Some(FindingKind::Costly)).into(),
         };
-        ProbedTrial { status, kind, tally, complaint, runs, visits, gas: total_gas }
+        let mut worlds = results.iter().flatten().map(|result| result.world);
+        let reads_hidden = worlds.any(|world| world.random_bytes > 0 || world.elapsed_ns > 0);
+        ProbedTrial { status, reads_hidden, kind, tally, complaint, runs, visits, gas: total_gas }
     }
 }

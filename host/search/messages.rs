@@ -128,6 +128,7 @@ impl InputTally {
 pub struct InputProposal {
     pub input: NumberedInput,
     pub status: InputStatus,
+    pub reads_hidden: bool,
     /// For each guest; `None` if it was stopped.
     pub gas: Vec<Option<u64>>,
     pub features: Vec<CoverageFeature>,

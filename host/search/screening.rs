@@ -1,5 +1,6 @@
 //! The comparisons that a worker does not make: with scripts, and with other seeds and times. They
-//! run on the kept inputs, which cover the code, and on all files of the corpus.
+//! run on the kept inputs, which cover the code, and on the files of the corpus. Without a script,
+//! only an input that has read random bytes or a clock needs them.
 
 use std::collections::HashSet;
 
@@ -30,7 +31,12 @@ impl SearchReport {
         let repeated = self.findings.extract_if(.., |_| repeats);
         let mut made: Vec<_> =
             repeated.map(|it| NumberedInput { number: it.found_at, bytes: it.bytes }).collect();
-        made.extend(corpus.shortest_first(|kept| repeats || !kept.is_suspect()));
+        // A file's time shows the time too, so a comparison also varies its costliest answer.
+        let gas_max = corpus.answer_gas_max();
+        made.extend(corpus.shortest_first(|kept| {
+            let is_needed = has_script || kept.reads_hidden || kept.gas == gas_max;
+            repeats || is_needed && !kept.is_suspect()
+        }));
         let made = made.into_iter().map(|NumberedInput { number, bytes }| {
             (number, ComparedInput::of_bytes(InputFile::regular(&self.file_name(&bytes)), &bytes))
         });

@@ -1,6 +1,5 @@
 //! `InputSearch`: the steps of a search, from the seeds of a comparison to its findings.
 
-use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,7 +10,7 @@ use compute_interface::figures::{count, counted};
 use compute_rerun::{EngineJob, SliceSource};
 use compute_sandbox::ComponentSummary;
 
-use crate::campaign::{SearchCampaign, SeedOrigin};
+use crate::campaign::{SearchCampaign, SeedOrigin, SortedSeeds};
 use crate::cause::FindingKind;
 use crate::code_map::CodeMap;
 use crate::compiler::compile;
@@ -125,7 +124,7 @@ impl InputSearch {
             SeedOrigin::Search,
             is_interrupted,
         )?;
-        let unjudged =
+        let SortedSeeds { unjudged, reading_hidden, others } =
             campaign.add_seeds(&mut pool, options.earlier, SeedOrigin::Search, is_interrupted)?;
         campaign.report.extension =
             comparison.inputs[0].file.source.extension().unwrap_or_default().into();
@@ -145,8 +144,7 @@ impl InputSearch {
         let SearchCampaign { corpus, mut report, .. } = campaign;
         report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
         report.minimal = corpus.shortest_first(KeptInput::is_needed);
-        let skipped: HashSet<_> = unjudged.iter().map(|input| &input.file.source).collect();
-        let files = options.earlier.iter().filter(|it| !skipped.contains(&it.file.source));
+        let files = reading_hidden.into_iter().chain(others.into_iter().filter(|_| has_script));
         let (findings, files) = files.partition(|it| it.file.source.starts_with(options.findings));
         let screening = ScreeningOptions { is_interrupted, ..options.screening };
         let screened = report.screen(comparison, &corpus, findings, files, &screening);

@@ -20,6 +20,8 @@ pub struct ProbedRun {
 
 pub struct ProbedTrial {
     pub status: InputStatus,
+    /// Whether a guest has read random bytes or a clock.
+    pub reads_hidden: bool,
     pub kind: Option<FindingKind>,
     pub tally: InputTally,
     /// The logs of the guests that have not succeeded.
@@ -91,7 +93,8 @@ impl ProbedTrial {
     /// Returns a proposal that has no reason yet.
     pub fn proposal(&self, input: NumberedInput) -> InputProposal {
         let gas = self.runs.iter().map(|run| run.gas).collect();
-        InputProposal { input, status: self.status, gas, features: Vec::new(), cause: None }
+        let Self { status, reads_hidden, .. } = *self;
+        InputProposal { input, status, reads_hidden, gas, features: Vec::new(), cause: None }
     }
 }
 
