@@ -141,6 +141,12 @@ impl Comparison<'_> {
         HiddenInput::ALL.into_iter().flat_map(of).collect()
     }
 
+    /// Returns all other seeds and times that an input may run with, in pairs and in their order.
+    pub fn other_hidden(&self) -> impl Iterator<Item = HiddenInputs> {
+        let both = |step| HiddenInput::ALL.iter().fold(self.hidden(), |it, of| of.varied(it, step));
+        (1..=VALUES_MAX).map(both)
+    }
+
     /// Returns trials with other values for some of the inputs of a sample of `sample` inputs.
     fn varied_trials(&self, of: HiddenInput, firsts: &[&TrialRecord], sample: usize) -> Vec<Trial> {
         let results = firsts.iter().flat_map(|first| &first.sides).flatten();

@@ -35,6 +35,7 @@ pub use self::doctor::{Diagnosis, doctor};
 pub use self::expected::ExpectedResults;
 pub use self::finding_name::{COSTLY, RecordedResults, content_digits};
 pub use self::guest::{ComparedGuest, ComparedInput};
+pub use self::hidden::VARIED_INPUTS;
 pub use self::judgement::Judgement;
 pub use self::matrix::{Cell, Matrix, RunCount};
 pub use self::numbers::Tolerance;

@@ -23,7 +23,7 @@ const BATCH_MAX: u64 = 64;
 
 /// A young corpus changes fast, so few tasks run ahead of it: one for so many inputs so far.
 const INPUTS_PER_TASK_AHEAD: u64 = 1_000;
-const AHEAD_MIN: usize = 4;
+pub const AHEAD_MIN: usize = 4;
 
 const DONORS: usize = 32;
 const DONOR_BYTES_MAX: usize = 16 << 10;
@@ -40,16 +40,6 @@ pub enum SeedOrigin {
     User,
     /// An earlier search has made it.
     Search,
-}
-
-/// The seeds, by the runs that they need beyond those of the search.
-#[derive(Default)]
-pub struct SortedSeeds<'a> {
-    /// A guest was stopped, or has not read the seed.
-    pub unjudged: Vec<&'a ComparedInput>,
-    /// A guest has read random bytes or a clock.
-    pub reading_hidden: Vec<&'a ComparedInput>,
-    pub others: Vec<&'a ComparedInput>,
 }
 
 pub struct SearchCampaign<'a> {
@@ -90,15 +80,16 @@ impl<'a> SearchCampaign<'a> {
     }
 
     /// Runs inputs as they are. The user's have the limits of the job, and set those of all others.
+    /// Returns those that the search cannot judge, because they were stopped or not read.
     pub fn add_seeds<'b>(
         &mut self,
         pool: &mut SearchPool,
         seeds: &'b [ComparedInput],
         origin: SeedOrigin,
         is_ended: &dyn Fn() -> bool,
-    ) -> anyhow::Result<SortedSeeds<'b>> {
+    ) -> anyhow::Result<Vec<&'b ComparedInput>> {
         let are_users = origin == SeedOrigin::User;
-        let mut sorted = SortedSeeds::default();
+        let mut unjudged = Vec::new();
         let context = |seed: &ComparedInput| {
             format!("cannot record the coverage of `{}`", seed.file.source.display())
         };
@@ -114,11 +105,7 @@ impl<'a> SearchCampaign<'a> {
             }
             let Some(reply) = pool.next(is_ended).with_context(|| context(oldest))? else { break };
             if reply.tally.stopped > 0 || reply.tally.unread > 0 {
-                sorted.unjudged.push(oldest);
-            } else if reply.proposals.iter().any(|proposal| proposal.reads_hidden) {
-                sorted.reading_hidden.push(oldest);
-            } else {
-                sorted.others.push(oldest);
+                unjudged.push(oldest);
             }
             for proposal in reply.proposals {
                 if are_users {
@@ -130,7 +117,7 @@ impl<'a> SearchCampaign<'a> {
                 self.corpus.merge(proposal, are_users)?;
             }
         }
-        Ok(sorted)
+        Ok(unjudged)
     }
 
     /// Merges the next task of a search of so many `inputs`. Returns `false` at its end.

@@ -32,8 +32,6 @@ const FIRST_ANSWER_INPUTS: u64 = 1_600;
 pub struct KeptInput {
     pub input: NumberedInput,
     status: InputStatus,
-    /// Whether a guest has read random bytes or a clock.
-    pub reads_hidden: bool,
     /// `None` if a guest was stopped.
     pub gas: Option<u64>,
     /// A user's seed has more structure than the shortest inputs, so it stays.
@@ -112,12 +110,6 @@ impl<'a> SearchCorpus<'a> {
         inputs
     }
 
-    /// Returns the most gas of a kept input that all guests have answered.
-    pub fn answer_gas_max(&self) -> Option<u64> {
-        let answered = self.slots.iter().flatten().filter(|it| it.status == InputStatus::Answered);
-        answered.filter_map(|it| it.gas).max()
-    }
-
     pub fn count_mutations(&mut self, cause: &FindingCause, all: u64) {
         if let Some((_, group)) = self.suspects.get_mut(cause) {
             let stopped = if cause.kind == FindingKind::Costly { all } else { 0 };
@@ -127,7 +119,7 @@ impl<'a> SearchCorpus<'a> {
 
     pub fn merge(&mut self, proposal: InputProposal, is_users: bool) -> anyhow::Result<()> {
         let gas = proposal.total_gas();
-        let InputProposal { input, status, reads_hidden, mut features, cause, .. } = proposal;
+        let InputProposal { input, status, mut features, cause, .. } = proposal;
         ensure!(
             features.iter().all(|it| it.is_valid(self.map.blocks.len())),
             "a worker of the search names an unknown block"
@@ -152,7 +144,6 @@ impl<'a> SearchCorpus<'a> {
                 KeptInput {
                     input,
                     status,
-                    reads_hidden,
                     gas,
                     is_pinned,
                     held: BTreeMap::new(),

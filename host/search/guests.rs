@@ -17,6 +17,8 @@ const OUTPUT_BYTES_MAX: usize = 16 << 10;
 pub struct ProbedGuests<'a> {
     pub setup: &'a WorkerSetup,
     pub jobs: &'a [EngineJob],
+    /// The jobs of all guests for each other seed and time.
+    pub varied_jobs: &'a [EngineJob],
     pub programs: Vec<ProbedProgram>,
     pub runner: SeriesRunner<'a>,
     /// The first failure of the host. No later result counts.
@@ -26,6 +28,22 @@ pub struct ProbedGuests<'a> {
 impl ProbedGuests<'_> {
     pub fn run(&mut self, input: &[u8], gas_max: Option<&[u64]>) -> ProbedTrial {
         self.run_and_read(input, gas_max, |_, _| {})
+    }
+
+    /// Returns whether a result changes with one of the first `values` other seeds and times.
+    pub fn varies(&mut self, input: &[u8], gas_max: Option<&[u64]>, values: usize) -> bool {
+        let Self { jobs, varied_jobs, setup, .. } = *self;
+        let mut fingerprints = |jobs| {
+            self.jobs = jobs;
+            let results = self.run(input, gas_max).results.into_iter();
+            Vec::from_iter(results.map(|it| Some(it.ok()?.fingerprint(&setup.rules))))
+        };
+        let first = fingerprints(jobs);
+        let mut others = varied_jobs.chunks(jobs.len()).take(values);
+        // Only the ordinary comparison can judge a run that the search has stopped.
+        let varies = first.contains(&None) || others.any(|it| fingerprints(it) != first);
+        self.jobs = jobs;
+        varies
     }
 
     pub fn run_and_read(
@@ -97,8 +115,6 @@ impl ProbedGuests<'_> {
             ignored: judgement.is_ignored.into(),
             stopped: (kind == Some(FindingKind::Costly)).into(),
         };
-        let mut worlds = results.iter().flatten().map(|result| result.world);
-        let reads_hidden = worlds.any(|world| world.random_bytes > 0 || world.elapsed_ns > 0);
-        ProbedTrial { status, reads_hidden, kind, tally, complaint, runs, visits, gas: total_gas }
+        ProbedTrial { status, kind, tally, complaint, runs, results, visits, gas: total_gas }
     }
 }

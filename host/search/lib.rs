@@ -25,8 +25,8 @@ mod pool;
 mod corpus;
 mod coverage;
 mod report;
-mod screening;
 mod campaign;
+mod screening;
 mod search;
 
 pub use self::compiler::compile_with_probes;

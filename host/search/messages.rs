@@ -47,7 +47,15 @@ pub struct SearchTask {
 pub enum SearchWork {
     Run(Vec<u8>),
     Mutate(MutationBatch),
-    Triage { accepted: Vec<Vec<u8>>, suspects: Vec<SuspectGroup> },
+    /// Runs the inputs with so many other seeds and times.
+    Vary {
+        inputs: Vec<Vec<u8>>,
+        values: usize,
+    },
+    Triage {
+        accepted: Vec<Vec<u8>>,
+        suspects: Vec<SuspectGroup>,
+    },
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -100,6 +108,8 @@ pub struct SearchReply {
     pub proposals: Vec<InputProposal>,
     /// The number of mutations with each cause.
     pub causes: BTreeMap<FindingCause, u64>,
+    /// For each varied input, whether a result has changed.
+    pub varies: Vec<bool>,
     /// The result of triage.
     pub groups: Vec<SuspectGroup>,
     pub failure: Option<String>,
@@ -128,7 +138,6 @@ impl InputTally {
 pub struct InputProposal {
     pub input: NumberedInput,
     pub status: InputStatus,
-    pub reads_hidden: bool,
     /// For each guest; `None` if it was stopped.
     pub gas: Vec<Option<u64>>,
     pub features: Vec<CoverageFeature>,

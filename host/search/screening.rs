@@ -1,24 +1,36 @@
-//! The comparisons that a worker does not make: with scripts, and with other seeds and times. They
-//! run on the kept inputs, which cover the code, and on the files of the corpus. Without a script,
-//! only an input that has read random bytes or a clock needs them.
+//! The last step of a search: the ordinary comparison runs the kept inputs, which cover the code,
+//! and all files of the corpus. It has the scripts, and it varies the seed and the time.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
-use compute_compare::{ComparedInput, Comparison, ScreeningOptions, content_digits};
+use compute_compare::{ComparedInput, Comparison, ScreeningOptions, VARIED_INPUTS, content_digits};
 use compute_files::inputs::InputFile;
 
+use crate::campaign::{AHEAD_MIN, SearchCampaign};
 use crate::cause::FindingKind;
-use crate::corpus::SearchCorpus;
-use crate::messages::{INPUT_BYTES_MAX, NumberedInput};
-use crate::report::SearchReport;
+use crate::messages::{INPUT_BYTES_MAX, NumberedInput, SearchWork};
+use crate::pool::{SearchPool, SearchedGuests};
 
-impl SearchReport {
+/// The inputs of one task. Longer ones would fill a message.
+const TASK_INPUTS: usize = 16;
+
+/// A small corpus gets more other seeds and times, as a small sample does.
+const RUNS_WANTED: usize = 256;
+const VALUES_MIN: usize = 2;
+
+struct ScreenedFile {
+    number: u64,
+    input: ComparedInput,
+}
+
+impl SearchCampaign<'_> {
     /// Adds a finding for each symptom and each dependence. Of the corpus, the earlier `findings`
     /// come first, so that they stay the examples.
     pub(crate) fn screen(
         &mut self,
+        guests: &Arc<SearchedGuests>,
         comparison: &mut Comparison<'_>,
-        corpus: &SearchCorpus<'_>,
         findings: Vec<&ComparedInput>,
         files: Vec<&ComparedInput>,
         options: &ScreeningOptions<'_>,
@@ -28,41 +40,68 @@ impl SearchReport {
         // one; and against a script, an accepted finding stands for no other input.
         let repeats = comparison.rules.ignores_rejected && comparison.guests[0].is_script
             || has_script && !options.accepted.is_empty();
-        let repeated = self.findings.extract_if(.., |_| repeats);
+        let repeated = self.report.findings.extract_if(.., |_| repeats);
         let mut made: Vec<_> =
             repeated.map(|it| NumberedInput { number: it.found_at, bytes: it.bytes }).collect();
-        // A file's time shows the time too, so a comparison also varies its costliest answer.
-        let gas_max = corpus.answer_gas_max();
-        made.extend(corpus.shortest_first(|kept| {
-            let is_needed = has_script || kept.reads_hidden || kept.gas == gas_max;
-            repeats || is_needed && !kept.is_suspect()
-        }));
+        made.extend(self.corpus.shortest_first(|kept| repeats || !kept.is_suspect()));
         let made = made.into_iter().map(|NumberedInput { number, bytes }| {
-            (number, ComparedInput::of_bytes(InputFile::regular(&self.file_name(&bytes)), &bytes))
+            let file = InputFile::regular(&self.report.file_name(&bytes));
+            ScreenedFile { number, input: ComparedInput::of_bytes(file, &bytes) }
         });
-        let of_file = |file: &ComparedInput| (0, file.clone());
-        let mut numbers = Vec::new();
-        let mut inputs = Vec::new();
+        let of_file = |file: &ComparedInput| ScreenedFile { number: 0, input: file.clone() };
+        let mut all = Vec::new();
         let mut contents = HashSet::new();
-        for (number, input) in
+        for file in
             findings.into_iter().map(of_file).chain(made).chain(files.into_iter().map(of_file))
         {
-            if contents.insert(content_digits(&input.read(INPUT_BYTES_MAX)?)) {
-                numbers.push(number);
-                inputs.push(input);
+            if contents.insert(content_digits(&file.input.read(INPUT_BYTES_MAX)?)) {
+                all.push(file);
             }
         }
+        if !has_script {
+            comparison.begin_phase("kept inputs with another seed or time", all.len());
+            let pool = SearchPool::start(guests, comparison.threads)?;
+            let mut varies = self.varies(pool, &all, options)?.into_iter();
+            all.retain(|_| varies.next() == Some(true));
+        }
 
+        let inputs = all.iter().map(|file| file.input.clone()).collect();
         let seeds = std::mem::replace(&mut comparison.inputs, inputs);
         let screening = comparison.screen(options);
         comparison.inputs = seeds;
         let screening = screening?;
-        self.on_scripts = has_script.then_some(screening.inputs as u64);
+        self.report.on_scripts = has_script.then_some(screening.inputs as u64);
         for example in screening.examples {
             let kind = example.class.map_or(FindingKind::Dependence, FindingKind::of);
-            let input = NumberedInput { number: numbers[example.index], bytes: example.bytes };
-            self.add_finding(kind, input, example.inputs, None);
+            let input = NumberedInput { number: all[example.index].number, bytes: example.bytes };
+            self.report.add_finding(kind, input, example.inputs, None);
         }
         Ok(())
+    }
+
+    /// Returns for each file whether a result changes with the seed or the time. The workers find
+    /// that out ten times as fast as the ordinary comparison, which then needs only those files.
+    fn varies(
+        &self,
+        mut pool: SearchPool,
+        files: &[ScreenedFile],
+        options: &ScreeningOptions<'_>,
+    ) -> anyhow::Result<Vec<bool>> {
+        let is_small_sample = options.sample.is_some_and(|sample| sample < VARIED_INPUTS);
+        let values = match is_small_sample {
+            true => usize::MAX,
+            false => RUNS_WANTED.div_ceil(files.len().max(1)).max(VALUES_MIN),
+        };
+        let mut varies = Vec::new();
+        let mut unsent = files.chunks(TASK_INPUTS);
+        loop {
+            for files in unsent.by_ref().take(AHEAD_MIN.saturating_sub(pool.waiting())) {
+                let inputs = files.iter().map(|file| file.input.read(INPUT_BYTES_MAX));
+                let inputs = inputs.collect::<Result<_, _>>()?;
+                pool.submit(self.task(SearchWork::Vary { inputs, values }));
+            }
+            let Some(reply) = pool.next(options.is_interrupted)? else { return Ok(varies) };
+            varies.extend(reply.varies);
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! `InputSearch`: the steps of a search, from the seeds of a comparison to its findings.
 
+use std::collections::HashSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -10,7 +11,7 @@ use compute_interface::figures::{count, counted};
 use compute_rerun::{EngineJob, SliceSource};
 use compute_sandbox::ComponentSummary;
 
-use crate::campaign::{SearchCampaign, SeedOrigin, SortedSeeds};
+use crate::campaign::{SearchCampaign, SeedOrigin};
 use crate::cause::FindingKind;
 use crate::code_map::CodeMap;
 use crate::compiler::compile;
@@ -63,20 +64,19 @@ impl InputSearch {
             (compiled.inspect(|_| comparison.bar.inc(1)).collect(), Duration::ZERO)
         });
         let (codes, maps) = compiled.into_iter().collect::<anyhow::Result<_>>()?;
-        let job = |guest: &&ComparedGuest| EngineJob {
+        let job = |guest: &ComparedGuest, hidden| EngineJob {
             observes: Some(comparison.rules.detail()),
-            ..guest.job(
-                &comparison.inputs[0].file,
-                SliceSource::Bytes([].into()),
-                comparison.hidden(),
-            )
+            ..guest.job(&comparison.inputs[0].file, SliceSource::Bytes([].into()), hidden)
         };
         let mut rules = comparison.rules.clone();
         rules.ignores_rejected &= !comparison.guests[0].is_script;
         let signatures = ComponentSummary::of(guests[0].guest.wasm()).functions;
         let setup =
             WorkerSetup { map: CodeMap::new(maps), rules, has_narrow_causes: accepts, signatures };
-        let jobs: Vec<_> = guests.iter().map(job).collect();
+        let mut jobs = Vec::new();
+        for hidden in [comparison.hidden()].into_iter().chain(comparison.other_hidden()) {
+            jobs.extend(guests.iter().map(|guest| job(guest, hidden)));
+        }
         for (job, blocks) in jobs.iter().zip(&setup.map.guests) {
             // The limit applies to each memory of an instance.
             let needed = probes::memory_bytes(blocks.len());
@@ -124,7 +124,7 @@ impl InputSearch {
             SeedOrigin::Search,
             is_interrupted,
         )?;
-        let SortedSeeds { unjudged, reading_hidden, others } =
+        let unjudged =
             campaign.add_seeds(&mut pool, options.earlier, SeedOrigin::Search, is_interrupted)?;
         campaign.report.extension =
             comparison.inputs[0].file.source.extension().unwrap_or_default().into();
@@ -141,14 +141,15 @@ impl InputSearch {
         self.triage(&mut campaign, if has_script { &[] } else { accepted }, is_interrupted);
 
         let coverage = self.coverage_of(&campaign);
-        let SearchCampaign { corpus, mut report, .. } = campaign;
-        report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
-        report.minimal = corpus.shortest_first(KeptInput::is_needed);
-        let files = reading_hidden.into_iter().chain(others.into_iter().filter(|_| has_script));
+        let skipped: HashSet<_> = unjudged.iter().map(|input| &input.file.source).collect();
+        let files = options.earlier.iter().filter(|it| !skipped.contains(&it.file.source));
         let (findings, files) = files.partition(|it| it.file.source.starts_with(options.findings));
         let screening = ScreeningOptions { is_interrupted, ..options.screening };
-        let screened = report.screen(comparison, &corpus, findings, files, &screening);
+        let screened = campaign.screen(&self.guests, comparison, findings, files, &screening);
+        let SearchCampaign { corpus, mut report, .. } = campaign;
         screened.unwrap_or_else(|error| report.fail(error));
+        report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
+        report.minimal = corpus.shortest_first(KeptInput::is_needed);
         if is_interrupted() {
             report.end = SearchEnd::Interrupt;
         }

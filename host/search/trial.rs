@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use compute_compare::RunClass;
+use compute_compare::{GuestResult, NoResult, RunClass};
 
 use crate::cause::{FindingCause, FindingKind, OutputContrast, SuspectRank, UsualPaths};
 use crate::code_map::CodeMap;
@@ -20,13 +20,12 @@ pub struct ProbedRun {
 
 pub struct ProbedTrial {
     pub status: InputStatus,
-    /// Whether a guest has read random bytes or a clock.
-    pub reads_hidden: bool,
     pub kind: Option<FindingKind>,
     pub tally: InputTally,
     /// The logs of the guests that have not succeeded.
     pub complaint: Vec<u8>,
     pub runs: Vec<ProbedRun>,
+    pub results: Vec<Result<GuestResult, NoResult>>,
     /// Each reached block with its count.
     pub visits: Vec<(u32, u32)>,
     /// Includes that of stopped runs.
@@ -93,8 +92,7 @@ impl ProbedTrial {
     /// Returns a proposal that has no reason yet.
     pub fn proposal(&self, input: NumberedInput) -> InputProposal {
         let gas = self.runs.iter().map(|run| run.gas).collect();
-        let Self { status, reads_hidden, .. } = *self;
-        InputProposal { input, status, reads_hidden, gas, features: Vec::new(), cause: None }
+        InputProposal { input, status: self.status, gas, features: Vec::new(), cause: None }
     }
 }
 

@@ -61,10 +61,12 @@ pub fn serve() -> io::Result<()> {
         let setup: &WorkerSetup = &receive(&socket)?;
         let arguments =
             FunctionArguments::of(&setup.signatures, &series.jobs[0].inputs.settings.args);
+        let (jobs, varied_jobs) = series.jobs.split_at(setup.map.guests.len());
         let mut worker = SearchWorker {
             guests: ProbedGuests {
                 setup,
-                jobs: &series.jobs,
+                jobs,
+                varied_jobs,
                 programs,
                 runner: SeriesRunner::default(),
                 failure: None,
@@ -101,6 +103,10 @@ impl SearchWorker<'_> {
                 self.consider(NumberedInput { number: 0, bytes }, &trial, &usual);
             }
             SearchWork::Mutate(batch) => self.mutate(batch, &usual, gas_max),
+            SearchWork::Vary { inputs, values } => {
+                let varies = inputs.iter().map(|it| self.guests.varies(it, gas_max, values));
+                self.reply.varies = varies.collect();
+            }
             SearchWork::Triage { accepted, suspects } => {
                 let triage = SuspectTriage { guests: &mut self.guests, usual, gas_max };
                 self.reply.groups = triage.run(accepted, suspects);
