@@ -1,6 +1,6 @@
-"""The example `count_vowels` of Extism's kit for Rust, stored in a serving node. The node's time is that of
-a request on an open connection, with a new instance and a signed proof. The peer calls the function
-of one instance, in the caller's process. Both sides have optimised code.
+"""The example `count_vowels` of Extism's kit for Rust, stored in a serving node. The node's time is
+that of a request on an open connection, with a new instance and a signed proof. The peer calls the
+function of one instance, in the caller's process. Both sides have optimised code.
 """
 
 import time

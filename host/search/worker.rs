@@ -39,6 +39,9 @@ const QUICK_GAS_DIVISOR: u64 = 64;
 
 const LIKELY_MAX: usize = 24;
 
+/// Limit on the cases of branch tables that one task tries. A parser has thousands.
+const CASES_MAX: usize = 32;
+
 /// Limit on the causes that a worker remembers.
 const CAUSES_MAX: usize = 1 << 14;
 
@@ -118,17 +121,20 @@ impl SearchWorker<'_> {
     fn mutate(&mut self, batch: MutationBatch, usual: &UsualPaths, gas_max: Option<&[u64]>) {
         let MutationBatch { parent, is_fresh, donors, seed, numbers, bytes_max } = &batch;
         let [mut tests, mut words] = [BTreeSet::new(), BTreeSet::new()];
+        let mut cases = Vec::new();
         let map = &self.guests.setup.map;
         let trial = self.guests.run_and_read(parent, gas_max, |guest, probes| {
             tests.extend(probes.operands(OperandTable::TESTS));
             words.extend(probes.operands(OperandTable::WORDS));
             for [index, block] in probes.operands(OperandTable::BRANCHES) {
                 let block = &map.blocks[map.guests[guest].start as usize + !block as usize];
-                tests.extend(block.cases.operands(index));
+                cases.extend(block.cases.operands(index));
             }
         });
-        // The author's closures can be inlined in the library, whose own strings are many.
         let mut rng = Rng::with_seed(*seed);
+        rng.shuffle(&mut cases);
+        tests.extend(cases.into_iter().take(CASES_MAX));
+        // The author's closures can be inlined in the library, whose own strings are many.
         let takes_library = rng.u8(..4) == 0;
         let blocks =
             trial.visits.iter().filter(|(block, _)| takes_library || map.is_authors(*block));
