@@ -1,5 +1,5 @@
 //! The report as JUnit XML: a test case for each input, and one for a verdict that no input has.
-//! Accepted findings and left-out paths are skipped cases.
+//! An accepted finding is a skipped case, and so is each reason for which paths were left out.
 
 use std::mem::discriminant;
 
@@ -15,10 +15,10 @@ pub const JUNIT_START: &str =
     "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites><testsuite name=\"compare\"";
 
 struct TestCase<'a> {
-    name: &'a str,
+    name: String,
     verdict: &'a Verdict,
     /// The reason why it is skipped.
-    skipped: Option<&'a str>,
+    skipped: Option<String>,
 }
 
 impl TestCase<'_> {
@@ -29,9 +29,9 @@ impl TestCase<'_> {
         let details = if details.is_empty() { &message } else { details };
         let kind = self.verdict.word();
         html! {
-            testcase classname=(printable(class)) name=(printable(self.name)) time="0" {
+            testcase classname=(printable(class)) name=(printable(&self.name)) time="0" {
                 @match self.verdict {
-                    Verdict::Agree => @if let Some(why) = self.skipped { skipped message=(why) {} },
+                    Verdict::Agree => @if let Some(why) = &self.skipped { skipped message=(printable(why)) {} },
                     Verdict::Disagree(_) => failure type=(kind) message=(message) { (details) },
                     _ => error type=(kind) message=(message) { (details) },
                 }
@@ -44,20 +44,24 @@ impl TestCase<'_> {
 impl ComparisonReport {
     fn test_cases(&self) -> Vec<TestCase<'_>> {
         let mut cases = Vec::from_iter(self.inputs.iter().map(|it| TestCase {
-            name: &it.input,
+            name: it.input.clone(),
             verdict: &it.verdict,
-            skipped: it.is_accepted().then_some("an accepted finding"),
+            skipped: it.is_accepted().then(|| "an accepted finding".to_owned()),
         }));
         if !cases.iter().any(|it| discriminant(it.verdict) == discriminant(&self.verdict)) {
-            cases.push(TestCase { name: "all inputs", verdict: &self.verdict, skipped: None });
+            cases.push(TestCase {
+                name: "all inputs".to_owned(),
+                verdict: &self.verdict,
+                skipped: None,
+            });
         }
         for group in &self.left_out {
-            let skipped = Some(group.reason);
-            cases.extend(group.paths.iter().map(|name| TestCase {
+            let name = format!("left out: {}", group.reason);
+            cases.push(TestCase {
                 name,
                 verdict: &Verdict::Agree,
-                skipped,
-            }));
+                skipped: Some(group.to_string()),
+            });
         }
         cases
     }
