@@ -59,7 +59,6 @@ pub struct FindingCause {
 pub enum OutputContrast {
     /// Whether the first sorts before the second. That tells a wrong `true` from a wrong `false`.
     Order(bool),
-    Number,
     /// The first bytes that differ. All beyond ASCII count as one.
     Bytes([Option<u8>; 2]),
 }
@@ -70,11 +69,9 @@ impl OutputContrast {
         let equal = one.iter().zip(other).take_while(|(one, other)| one == other).count();
         let bytes = [one, other].map(|output| output.get(equal).map(|byte| *byte.min(&0x80)));
         let digits = bytes.iter().flatten().filter(|byte| byte.is_ascii_digit()).count();
-        match (digits, one[..equal].last()) {
-            _ if !is_narrow => Self::Order(one < other),
-            (2, _) | (1, Some(b'0'..=b'9')) => Self::Number,
-            _ => Self::Bytes(bytes),
-        }
+        let follows_digit = one[..equal].last().is_some_and(u8::is_ascii_digit);
+        let is_in_number = digits + usize::from(follows_digit) >= 2;
+        if is_narrow && !is_in_number { Self::Bytes(bytes) } else { Self::Order(one < other) }
     }
 }
 

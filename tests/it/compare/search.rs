@@ -292,7 +292,7 @@ fn the_overflow_of_the_port_is_found_from_a_harmless_input() {
     let overflow = search("i32.wasm");
     let differences = overflow["differences"].as_array().unwrap();
     assert!(differences.iter().any(|it| it["aspects"] == json!(["output"])), "{overflow}");
-    assert!(differences.len() <= 3, "a sum, and a number of each sign: {overflow}");
+    assert!(differences.len() <= 4, "a sum and a number, each in two directions: {overflow}");
 
     let same = search("small.wasm");
     assert_eq!((&same["verdict"], &same["search"]["findings"]), (&json!("agree"), &json!([])));
