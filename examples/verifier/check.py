@@ -169,6 +169,12 @@ def check_batches(check: Check) -> int:
     return sum(len(data) > min(map(len, files)) for data in files)
 
 
+def check_invented_stream(check: Check, arguments: list[Any]) -> None:
+    (arguments[0].with_suffix(".output") / "stdout").write_text("invented")
+    if not check.reports(check.verify(*arguments), 1, "output"):
+        sys.exit("an invented stream is not reported")
+
+
 def check_changes(check: Check, files: Path, small: Path, empty: Path) -> None:
     """Checks the output `changes`, in the usual world and in that of a process."""
     sort, tour = GUESTS / "dist/sort-lines-c.wasm", GUESTS / "dist/sdk-tour-rust.wasm"
@@ -182,9 +188,7 @@ def check_changes(check: Check, files: Path, small: Path, empty: Path) -> None:
             stopped = check.small_guest(outcome, dict(guests.BODIES)[outcome])
             arguments = check.guest(stopped, empty, outcome, **options)
     if arguments:
-        (arguments[0].with_suffix(".output") / "stdout").write_text("invented")
-        if not check.reports(check.verify(*arguments), 1, "output"):
-            sys.exit("an invented stream is not reported")
+        check_invented_stream(check, arguments)
     check.guest(sort, small, "done", "--asset", f"a={small}", limits=["--output-from", "changes"])
 
 
