@@ -27,7 +27,9 @@ async fn only_a_recent_member_gets_a_job_with_changes() {
     let Some(server) = NatsServer::start() else { return };
     let (node, [recent]) = tokio::task::block_in_place(|| cluster(&server, ""));
     assert!(!node.has_logged("too old"));
-    FakeMember::join(&server, "mallory").await.beat().await;
+    // A client that is dropped may lose the message that it has just published.
+    let old = FakeMember::join(&server, "mallory").await;
+    old.beat().await;
     tokio::task::block_in_place(|| {
         wait_until("the warning", || node.has_logged("a member is too old"));
         node.add_module("copy", COPY);
