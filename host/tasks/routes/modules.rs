@@ -245,7 +245,8 @@ pub struct RollbackQuery {
 /// Moves a name back to a stored module.
 #[utoipa::path(
     post, path = "/v1/modules/{module}/rollback", operation_id = "rollBackModule",
-    params(("module" = NameSchema, Path, description = "The name."), RollbackQuery),
+    params(("module" = NameSchema, Path, description = "The name to move back."),
+        RollbackQuery),
     responses(
         (status = 200, body = ModuleBody,
             description = "The record of the module that has the name now."),
