@@ -31,7 +31,9 @@ impl TestCase<'_> {
         html! {
             testcase classname=(printable(class)) name=(printable(&self.name)) time="0" {
                 @match self.verdict {
-                    Verdict::Agree => @if let Some(why) = &self.skipped { skipped message=(printable(why)) {} },
+                    Verdict::Agree => @if let Some(why) = &self.skipped {
+                        skipped message=(printable(why)) {}
+                    },
                     Verdict::Disagree(_) => failure type=(kind) message=(message) { (details) },
                     _ => error type=(kind) message=(message) { (details) },
                 }
