@@ -259,7 +259,9 @@ def check_truncated(node: VideoNode) -> None:
 
 def check_interruption(node: VideoNode, video: Path) -> None:
     """Stops a conversion after its first segment. The same command must resume, and end as any other."""
-    arguments = ["convert", video.name, "--to", FAST, "--out", "stopped", "--jobs", "1"]
+    # The segments of an earlier check would come from the cache, too fast for an interrupt.
+    target = "webm 112 speed=8"
+    arguments = ["convert", video.name, "--to", target, "--out", "stopped", "--jobs", "1"]
     running = subprocess.Popen([node.program, "compute", *arguments], env=node.env, cwd=node.work)
     while running.poll() is None and not list((node.work / "stopped").glob(".node-parts-*/*.done")):
         time.sleep(0.05)
@@ -269,7 +271,7 @@ def check_interruption(node: VideoNode, video: Path) -> None:
     node.expect(len(kept) > 0, "an interrupted conversion keeps no segment")
     ended = node.compute(*arguments)
     node.expect(ended.returncode == 0, f"the conversion does not resume: {ended.stderr}")
-    whole = node.compute("convert", video.name, "--to", FAST, "--out", "whole", "--no-cache")
+    whole = node.compute("convert", video.name, "--to", target, "--out", "whole", "--no-cache")
     node.expect(whole.returncode == 0, whole.stderr)
     name = video.with_suffix(".webm").name
     same = (node.work / "stopped" / name).read_bytes() == (node.work / "whole" / name).read_bytes()
