@@ -1,10 +1,11 @@
 //! HTTP client for requests to other machines.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::ClientBuilder;
 use rustls_platform_verifier::BuilderVerifierExt as _;
+
+use crate::tls::crypto_provider;
 
 /// Time limit to connect. A machine that needs longer counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -39,10 +40,8 @@ fn plain(tls: rustls::ClientConfig) -> ClientBuilder {
         .connect_timeout(CONNECT_TIMEOUT)
 }
 
-/// Returns the TLS configuration. The crypto provider is explicit: no process-wide default is read
-/// or set.
 fn tls() -> Result<rustls::ClientConfig, rustls::Error> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crypto_provider();
     let builder = || {
         rustls::ClientConfig::builder_with_provider(provider.clone())
             .with_safe_default_protocol_versions()

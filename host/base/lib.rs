@@ -14,6 +14,7 @@ pub mod time;
 pub mod quantity;
 pub mod blocking;
 pub mod pace;
+pub mod tls;
 pub mod http_client;
 pub mod shares;
 pub mod tenant;

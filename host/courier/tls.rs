@@ -14,10 +14,10 @@
 
 use std::sync::Arc;
 
+use compute_base::tls::crypto_provider;
 use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -42,7 +42,7 @@ pub(crate) const NOT_VOUCHED: Error =
 /// Returns the configuration of a listener. Its certificate is renewed when the node's key changes.
 pub fn server_config(signer: Arc<Signer>, keyring: Keyring) -> anyhow::Result<ServerConfig> {
     let current = Mutex::new(VouchedCertificate::new(&signer.key(), &keyring)?);
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ServerConfig::builder_with_provider(crypto_provider())
         .with_protocol_versions(&[&TLS13])?
         .with_no_client_auth()
         .with_cert_resolver(Arc::new(CertificateRenewer { signer, keyring, current }));
@@ -52,7 +52,7 @@ pub fn server_config(signer: Arc<Signer>, keyring: Keyring) -> anyhow::Result<Se
 
 /// Returns the configuration of a client that connects only to the node with the key `pinned`.
 pub fn client_config(pinned: PublicKey) -> Result<ClientConfig, Error> {
-    let provider = Arc::new(default_provider());
+    let provider = crypto_provider();
     let algorithms = provider.signature_verification_algorithms;
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&TLS13])?
@@ -75,8 +75,7 @@ impl VouchedCertificate {
         let certificate = made.cert.der().clone();
         let voucher = voucher(key, &certificate, &rotations_to(key.public(), keyring));
         let private = PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
-        let mut certified =
-            CertifiedKey::from_der(vec![certificate], private, &default_provider())?;
+        let mut certified = CertifiedKey::from_der(vec![certificate], private, &crypto_provider())?;
         certified.ocsp = Some(voucher.into_bytes());
         Ok(Self { vouched_by: key.public(), certified: Arc::new(certified) })
     }
@@ -199,7 +198,7 @@ mod tests {
     }
 
     fn handshake(pinned: PublicKey, certified: CertifiedKey) -> Result<(), Error> {
-        let config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let config = ServerConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(certified)));

@@ -251,7 +251,7 @@ mod tests {
         let tls = Tls::new(certificate(&chain, key.path()).unwrap()).unwrap().acceptor;
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(&chain).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = compute_base::tls::crypto_provider();
         let client = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions();
         let client = client.unwrap().with_root_certificates(roots).with_no_client_auth();

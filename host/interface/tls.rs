@@ -16,6 +16,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::base::private_file;
 use crate::base::time::timestamp;
+use crate::base::tls::crypto_provider;
 
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
@@ -75,7 +76,7 @@ pub struct ServerCertificate(RwLock<Arc<CertifiedKey>>);
 impl Tls {
     pub fn new(certificate: ServerCertificate) -> Result<Self, TlsError> {
         let certificate = Arc::new(certificate);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crypto_provider();
         let config =
             ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.map_err(TlsError::Unusable)?.with_no_client_auth();
@@ -116,7 +117,7 @@ pub fn certificate(certificate: &Path, key: &Path) -> Result<ServerCertificate, 
     }
     let private = private_key(key)?;
     warn_of_validity(certificate, &chain[0]);
-    let provider = rustls::crypto::ring::default_provider();
+    let provider = crypto_provider();
     // Searches the bytes of each certificate for the public key. This also works for a certificate
     // that the library cannot parse.
     let public = provider
@@ -295,7 +296,7 @@ mod tests {
     async fn connects(tls: &Tls, name: &str) -> bool {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_file(vectors(name)).unwrap()).unwrap();
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crypto_provider();
         let client = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions();
         let client = TlsConnector::from(Arc::new(

@@ -15,7 +15,7 @@ pub fn trusting(pem: &str) -> anyhow::Result<ClientConfig> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(pinned.iter().cloned());
     ensure!(!roots.is_empty(), "the file of --certificate has no certificate in PEM format");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = compute_base::tls::crypto_provider();
     let issued =
         WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone()).build()?;
     Ok(ClientConfig::builder_with_provider(provider)

@@ -272,7 +272,7 @@ fn over_tls(stream: TcpStream, request: &[u8]) -> String {
         CertificateDer::from_pem_file(root().join("tests/vectors/tls/certificate.pem")).unwrap();
     let mut roots = rustls::RootCertStore::empty();
     roots.add(certificate).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = compute_base::tls::crypto_provider();
     let config = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap();
