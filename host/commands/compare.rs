@@ -2,6 +2,7 @@
 
 mod paths;
 mod guests;
+mod corpus;
 mod search;
 mod accepted;
 

@@ -120,22 +120,13 @@ impl Comparison<'_> {
         variations
     }
 
-    /// Returns the trials that [`Self::vary`] has for a `sample` of these first trials. If
-    /// `takes_all`, it returns those of any other sample too.
-    pub(crate) fn screening_trials(
-        &self,
-        firsts: &[TrialRecord],
-        sample: usize,
-        takes_all: bool,
-    ) -> Vec<Trial> {
+    /// Returns the trials that [`Self::vary`] has for any `sample` of these first trials.
+    pub(crate) fn screening_trials(&self, firsts: &[TrialRecord], sample: usize) -> Vec<Trial> {
         let of = |hidden_input| {
-            let mut readers = self.readers(hidden_input, firsts, sample);
-            let mut sample = readers.len();
-            if takes_all {
-                readers = self.readers(hidden_input, firsts, usize::MAX);
-                // A sample of fewer inputs would get more values.
-                sample = sample.min(readers.len().div_ceil(TRIALS_WANTED));
-            }
+            let sampled = self.readers(hidden_input, firsts, sample).len();
+            let readers = self.readers(hidden_input, firsts, usize::MAX);
+            // A sample of fewer inputs would get more values.
+            let sample = sampled.min(readers.len().div_ceil(TRIALS_WANTED));
             readers.into_iter().flat_map(move |it| self.varied_trials(hidden_input, &[it], sample))
         };
         HiddenInput::ALL.into_iter().flat_map(of).collect()

@@ -15,10 +15,8 @@ const STEP_INPUTS: usize = 32;
 const SHRINK_RUNS: usize = 100;
 
 pub struct ScreeningOptions<'a> {
-    /// These two are as in [`ReportOptions`](crate::ReportOptions). Scripts are slow, so only a
-    /// strict screening varies more than a sample of their inputs.
+    /// As in [`ReportOptions`](crate::ReportOptions).
     pub sample: Option<usize>,
-    pub is_strict: bool,
     /// None of these may become an example, because it would excuse all that it stands for.
     pub accepted: &'a [Vec<u8>],
     pub is_interrupted: &'a dyn Fn() -> bool,
@@ -56,7 +54,7 @@ impl Comparison<'_> {
         };
         let firsts = run("kept inputs", self.prepare_trials());
         let sample = options.sample.unwrap_or(VARIED_INPUTS);
-        let trials = self.screening_trials(&firsts, sample, !has_script || options.is_strict);
+        let trials = self.screening_trials(&firsts, sample);
         let varied = run("kept inputs with another seed or time", trials);
 
         let is_new = |it: &&TrialRecord| {

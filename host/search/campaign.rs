@@ -4,10 +4,11 @@
 use std::collections::VecDeque;
 
 use anyhow::Context as _;
-use compute_compare::ComparedInput;
+use compute_compare::{ComparedInput, content_digits};
 use fastrand::Rng;
 
 use crate::corpus::{START_GAS, SearchCorpus};
+use crate::features::InputStatus;
 use crate::messages::{INPUT_BYTES_MAX, MutationBatch, SearchTask, SearchWork};
 use crate::pool::{SearchPool, TASKS_MAX};
 use crate::report::SearchReport;
@@ -40,6 +41,17 @@ pub enum SeedOrigin {
     User,
     /// An earlier search has made it.
     Search,
+}
+
+/// Seeds by their results. One that is not read also agrees.
+#[derive(Default)]
+pub struct SeedResults<'a> {
+    /// The content digits of those that are not suspect.
+    pub agreed: Vec<String>,
+    /// Those with a difference or a trap.
+    pub failed: Vec<&'a ComparedInput>,
+    pub stopped: Vec<&'a ComparedInput>,
+    pub unread: Vec<&'a ComparedInput>,
 }
 
 pub struct SearchCampaign<'a> {
@@ -80,16 +92,15 @@ impl<'a> SearchCampaign<'a> {
     }
 
     /// Runs inputs as they are. The user's have the limits of the job, and set those of all others.
-    /// Returns those that the search cannot judge, because they were stopped or not read.
     pub fn add_seeds<'b>(
         &mut self,
         pool: &mut SearchPool,
         seeds: &'b [ComparedInput],
         origin: SeedOrigin,
         is_ended: &dyn Fn() -> bool,
-    ) -> anyhow::Result<Vec<&'b ComparedInput>> {
+    ) -> anyhow::Result<SeedResults<'b>> {
         let are_users = origin == SeedOrigin::User;
-        let mut unjudged = Vec::new();
+        let mut results = SeedResults::default();
         let context = |seed: &ComparedInput| {
             format!("cannot record the coverage of `{}`", seed.file.source.display())
         };
@@ -104,10 +115,13 @@ impl<'a> SearchCampaign<'a> {
                 pool.submit(task);
             }
             let Some(reply) = pool.next(is_ended).with_context(|| context(oldest))? else { break };
-            if reply.tally.stopped > 0 || reply.tally.unread > 0 {
-                unjudged.push(oldest);
-            }
+            results.unread.extend((reply.tally.unread > 0).then_some(oldest));
             for proposal in reply.proposals {
+                match proposal.status {
+                    InputStatus::Suspect if reply.tally.stopped > 0 => results.stopped.push(oldest),
+                    InputStatus::Suspect => results.failed.push(oldest),
+                    _ => results.agreed.push(content_digits(&proposal.input.bytes)),
+                }
                 if are_users {
                     self.seed_bytes = self.seed_bytes.max(proposal.input.bytes.len());
                     for (most, gas) in self.seed_gas.iter_mut().zip(&proposal.gas) {
@@ -117,7 +131,7 @@ impl<'a> SearchCampaign<'a> {
                 self.corpus.merge(proposal, are_users)?;
             }
         }
-        Ok(unjudged)
+        Ok(results)
     }
 
     /// Merges the next task of a search of so many `inputs`. Returns `false` at its end.

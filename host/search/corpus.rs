@@ -50,6 +50,10 @@ impl KeptInput {
         self.status == InputStatus::Suspect
     }
 
+    pub fn is_stopped(&self) -> bool {
+        self.gas.is_none()
+    }
+
     /// Returns whether it is the shortest input for some feature.
     pub fn is_needed(&self) -> bool {
         !self.held.is_empty()
@@ -102,9 +106,8 @@ impl<'a> SearchCorpus<'a> {
         }
     }
 
-    /// Returns the wanted inputs that no limit has stopped.
     pub fn shortest_first(&self, is_wanted: impl Fn(&KeptInput) -> bool) -> Vec<NumberedInput> {
-        let kept = self.slots.iter().flatten().filter(|it| it.gas.is_some() && is_wanted(it));
+        let kept = self.slots.iter().flatten().filter(|it| is_wanted(it));
         let mut inputs: Vec<_> = kept.map(|it| it.input.clone()).collect();
         inputs.sort_by_key(|input| input.bytes.len());
         inputs
@@ -178,7 +181,7 @@ impl<'a> SearchCorpus<'a> {
                     cause: cause.clone(),
                     example: input.clone(),
                     mutations: MutationCount::default(),
-                    is_accepted: false,
+                    accepted_at: None,
                 };
                 self.suspects.insert(cause, (rank, group));
             }
@@ -246,7 +249,7 @@ impl<'a> SearchCorpus<'a> {
     }
 
     pub fn next_parent(&mut self, prefers_seed: bool) -> Option<&KeptInput> {
-        let order = |it: &&mut KeptInput| (it.gas.is_none(), prefers_seed && !it.is_pinned, it.due);
+        let order = |it: &&mut KeptInput| (it.is_stopped(), prefers_seed && !it.is_pinned, it.due);
         let kept = self.slots.iter_mut().flatten().min_by_key(order)?;
         kept.turns += 1;
         kept.own_turns += 1;

@@ -24,6 +24,7 @@ mod worker;
 mod pool;
 mod corpus;
 mod coverage;
+mod history;
 mod report;
 mod campaign;
 mod screening;
@@ -31,6 +32,7 @@ mod search;
 
 pub use self::compiler::compile_with_probes;
 pub use self::coverage::SearchCoverage;
+pub use self::history::AgreementHistory;
 pub use self::messages::INPUT_BYTES_MAX;
 pub use self::report::{SearchEnd, SearchReport};
 pub use self::search::{InputSearch, SearchOptions};

@@ -52,10 +52,22 @@ pub enum SearchWork {
         inputs: Vec<Vec<u8>>,
         values: usize,
     },
-    Triage {
-        accepted: Vec<Vec<u8>>,
-        suspects: Vec<SuspectGroup>,
-    },
+    Triage(TriageInputs),
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct TriageInputs {
+    pub accepted: Vec<DatedInput>,
+    pub suspects: Vec<SuspectGroup>,
+    /// The suspect files of the corpus that have agreed in an earlier search.
+    pub changed: Vec<DatedInput>,
+}
+
+/// An input with the review at which it was accepted, or after which it has last agreed.
+#[derive(Serialize, Deserialize)]
+pub struct DatedInput {
+    pub review: u32,
+    pub bytes: Vec<u8>,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -79,8 +91,8 @@ pub struct SuspectGroup {
     /// The best input, with the number of the first.
     pub example: NumberedInput,
     pub mutations: MutationCount,
-    /// Whether the example is an accepted finding.
-    pub is_accepted: bool,
+    /// If the example is an accepted finding, the review at which it was accepted.
+    pub accepted_at: Option<u32>,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -11,6 +11,7 @@ use compute_layout::Verdict;
 use serde::Serialize;
 
 use crate::cause::FindingKind;
+use crate::history::AgreementHistory;
 use crate::messages::{INPUT_BYTES_MAX, InputTally, MutationCount, NumberedInput};
 
 /// Limit on the findings that are saved and explained.
@@ -47,9 +48,13 @@ pub struct SearchReport {
     /// The inputs of the corpus that are not suspect, the shortest first.
     #[serde(skip)]
     pub kept: Vec<NumberedInput>,
-    /// The shortest input for each feature, suspect or not.
+    /// The shortest input for each feature, suspect or not, and each stopped file, whose coverage
+    /// is unknown. `None` if an interrupt has left files unread.
     #[serde(skip)]
-    pub minimal: Vec<NumberedInput>,
+    pub minimal: Option<Vec<NumberedInput>>,
+    /// The history after this search, if it has one.
+    #[serde(skip)]
+    pub history: Option<AgreementHistory>,
     #[serde(skip)]
     pub failure: Option<anyhow::Error>,
     /// That of the first seed.

@@ -43,7 +43,9 @@ impl SearchCampaign<'_> {
         let repeated = self.report.findings.extract_if(.., |_| repeats);
         let mut made: Vec<_> =
             repeated.map(|it| NumberedInput { number: it.found_at, bytes: it.bytes }).collect();
-        made.extend(self.corpus.shortest_first(|kept| repeats || !kept.is_suspect()));
+        made.extend(
+            self.corpus.shortest_first(|it| !it.is_suspect() || repeats && !it.is_stopped()),
+        );
         let made = made.into_iter().map(|NumberedInput { number, bytes }| {
             let file = InputFile::regular(&self.report.file_name(&bytes));
             ScreenedFile { number, input: ComparedInput::of_bytes(file, &bytes) }

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
-use compute_compare::{ComparedGuest, ComparedInput, Comparison, ScreeningOptions, in_chunks};
+use compute_compare::{
+    ComparedGuest, ComparedInput, Comparison, ScreeningOptions, content_digits, in_chunks,
+};
 use compute_interface::figures::{count, counted};
 use compute_rerun::{EngineJob, SliceSource};
 use compute_sandbox::ComponentSummary;
@@ -17,7 +19,10 @@ use crate::code_map::CodeMap;
 use crate::compiler::compile;
 use crate::corpus::{KeptInput, SearchCorpus};
 use crate::coverage::SearchCoverage;
-use crate::messages::{INPUT_BYTES_MAX, SearchWork, SuspectGroup, WorkerSetup};
+use crate::history::AgreementHistory;
+use crate::messages::{
+    DatedInput, INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, TriageInputs, WorkerSetup,
+};
 use crate::pool::{SearchPool, SearchedGuests};
 use crate::probes;
 use crate::report::{SearchEnd, SearchReport};
@@ -38,6 +43,7 @@ pub struct SearchOptions<'a> {
     pub bytes_max: Option<usize>,
     /// The inputs that earlier searches have kept.
     pub earlier: &'a [ComparedInput],
+    pub history: &'a AgreementHistory,
     /// The directory in which the caller will save the findings.
     pub findings: &'a Path,
     /// The accepted findings that it has are also the last inputs of the comparison.
@@ -124,8 +130,15 @@ impl InputSearch {
             SeedOrigin::Search,
             is_interrupted,
         )?;
-        let unjudged =
+        let earlier =
             campaign.add_seeds(&mut pool, options.earlier, SeedOrigin::Search, is_interrupted)?;
+        let has_run_all_files = !is_interrupted();
+        let stopped = contents(&earlier.stopped)?;
+        let has_script = comparison.guests.len() > self.names.len();
+        // Against a script, no cause excuses anything.
+        let accepted = options.history.dated_findings(if has_script { &[] } else { accepted });
+        let changed = contents(if accepted.is_empty() { &[] } else { &earlier.failed })?;
+        let changed = changed.into_iter().filter_map(|it| options.history.dated_file(it)).collect();
         campaign.report.extension =
             comparison.inputs[0].file.source.extension().unwrap_or_default().into();
 
@@ -137,10 +150,10 @@ impl InputSearch {
         let is_spent = is_interrupted();
         let is_interrupted = &|| !is_spent && is_interrupted();
         comparison.begin_phase("findings examined", campaign.corpus.suspects.len());
-        let has_script = comparison.guests.len() > self.names.len();
-        self.triage(&mut campaign, if has_script { &[] } else { accepted }, is_interrupted);
+        let shown = self.triage(&mut campaign, accepted, changed, is_interrupted);
 
         let coverage = self.coverage_of(&campaign);
+        let unjudged = [earlier.stopped, earlier.unread].concat();
         let skipped: HashSet<_> = unjudged.iter().map(|input| &input.file.source).collect();
         let files = options.earlier.iter().filter(|it| !skipped.contains(&it.file.source));
         let (findings, files) = files.partition(|it| it.file.source.starts_with(options.findings));
@@ -149,7 +162,11 @@ impl InputSearch {
         let SearchCampaign { corpus, mut report, .. } = campaign;
         screened.unwrap_or_else(|error| report.fail(error));
         report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
-        report.minimal = corpus.shortest_first(KeptInput::is_needed);
+        report.minimal = has_run_all_files.then(|| minimal(&corpus, stopped));
+        report.history = shown.filter(|_| !has_script).map(|shown| {
+            let kept = report.kept.iter().map(|input| content_digits(&input.bytes));
+            options.history.after(&shown, kept.chain(earlier.agreed))
+        });
         if is_interrupted() {
             report.end = SearchEnd::Interrupt;
         }
@@ -170,27 +187,32 @@ impl InputSearch {
         SearchCoverage::of(&self.names, &self.guests.setup.map, &campaign.corpus.reached)
     }
 
-    /// Without a reply, the suspects are the findings as they are.
+    /// Returns the accepted findings that still show something. Without a reply, that is unknown,
+    /// and the suspects are the findings as they are.
     fn triage(
         &self,
         campaign: &mut SearchCampaign<'_>,
-        accepted: &[Vec<u8>],
+        accepted: Vec<DatedInput>,
+        changed: Vec<DatedInput>,
         is_interrupted: &dyn Fn() -> bool,
-    ) {
+    ) -> Option<Vec<DatedInput>> {
         let suspects = std::mem::take(&mut campaign.corpus.suspects).into_values();
         let mut groups: Vec<_> = suspects.map(|(_, group)| group).collect();
-        let work = SearchWork::Triage { accepted: accepted.to_vec(), suspects: groups.clone() };
+        let work = SearchWork::Triage(TriageInputs { accepted, suspects: groups.clone(), changed });
         let reply = SearchPool::start(&self.guests, 1).and_then(|mut pool| {
             pool.submit(campaign.task(work));
             pool.next(is_interrupted)
         });
         let report = &mut campaign.report;
+        let mut shown = None;
         if let Ok(Some(reply)) = reply.map_err(|error| report.fail(error)) {
             groups = reply.groups;
+            shown = Some(Vec::new());
         }
         let map = &self.guests.setup.map;
-        for SuspectGroup { cause, example, mutations, is_accepted } in groups {
-            if is_accepted {
+        for SuspectGroup { cause, example, mutations, accepted_at } in groups {
+            if let Some(review) = accepted_at {
+                shown.get_or_insert_default().push(DatedInput { review, bytes: example.bytes });
                 report.excused.add(mutations);
                 continue;
             }
@@ -205,7 +227,22 @@ impl InputSearch {
                  lower --search, and keep its progress with --corpus"
             ));
         }
+        shown
     }
+}
+
+fn contents(files: &[&ComparedInput]) -> std::io::Result<Vec<Vec<u8>>> {
+    files.iter().map(|file| file.read(INPUT_BYTES_MAX)).collect()
+}
+
+fn minimal(corpus: &SearchCorpus<'_>, stopped: Vec<Vec<u8>>) -> Vec<NumberedInput> {
+    let mut inputs = corpus.shortest_first(KeptInput::is_needed);
+    for bytes in stopped {
+        if inputs.iter().all(|input| input.bytes != bytes) {
+            inputs.push(NumberedInput { number: 0, bytes });
+        }
+    }
+    inputs
 }
 
 fn mutate(

@@ -5,7 +5,7 @@ use compute_compare::{BatchTest, ShrinkBudget, shrink};
 
 use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::guests::ProbedGuests;
-use crate::messages::{MutationCount, NumberedInput, SuspectGroup};
+use crate::messages::{DatedInput, MutationCount, NumberedInput, SuspectGroup, TriageInputs};
 use crate::trial::ProbedTrial;
 
 /// The budget for shrinking all inputs: about half a minute.
@@ -47,22 +47,46 @@ pub struct SuspectTriage<'a, 'b> {
 }
 
 impl SuspectTriage<'_, '_> {
-    pub fn run(mut self, accepted: Vec<Vec<u8>>, suspects: Vec<SuspectGroup>) -> Vec<SuspectGroup> {
+    pub fn run(mut self, inputs: TriageInputs) -> Vec<SuspectGroup> {
         let mut groups = Vec::new();
-        for bytes in accepted {
-            let trial = self.trial(&bytes);
-            let example = NumberedInput { number: 0, bytes };
-            let mutations = MutationCount::default();
-            let group = |(cause, _)| SuspectGroup { cause, example, mutations, is_accepted: true };
-            groups.extend(self.cause(&trial, 0).map(group));
+        for DatedInput { review, bytes } in inputs.accepted {
+            let finding = self.examined(NumberedInput { number: 0, bytes });
+            groups.extend(finding.map(|it| SuspectGroup { accepted_at: Some(review), ..it.group }));
         }
-        groups.extend(suspects);
-        let mut groups = self.distinct(groups);
+        groups.extend(inputs.suspects);
+        let mut groups: Vec<_> = self.distinct(groups).into_iter().map(|it| it.group).collect();
         let mut gas_left = TOTAL_GAS;
-        for SuspectGroup { example, .. } in groups.iter_mut().filter(|group| !group.is_accepted) {
+        for SuspectGroup { example, .. } in groups.iter_mut().filter(|it| it.accepted_at.is_none())
+        {
             example.bytes = self.shrunk(std::mem::take(&mut example.bytes), &mut gas_left);
         }
-        self.distinct(groups)
+        let mut findings = self.distinct(groups);
+        for file in inputs.changed {
+            self.add_changed(file, &mut findings);
+        }
+        findings.into_iter().map(|it| it.group).collect()
+    }
+
+    /// A finding that was accepted before the file last agreed does not explain it. The file is not
+    /// shrunk, because it could become that finding.
+    fn add_changed(&mut self, file: DatedInput, findings: &mut Vec<TriagedInput>) {
+        let Some(next) = self.examined(NumberedInput { number: 0, bytes: file.bytes }) else {
+            return;
+        };
+        let mut later =
+            findings.iter().filter(|it| it.group.accepted_at.is_none_or(|at| at > file.review));
+        if !later.any(|it| it.explains(&next, self.guests.setup.has_narrow_causes)) {
+            findings.push(next);
+        }
+    }
+
+    /// Returns `None` unless the input is suspect.
+    fn examined(&mut self, example: NumberedInput) -> Option<TriagedInput> {
+        let trial = self.trial(&example.bytes);
+        let (cause, rank) = self.cause(&trial, example.bytes.len())?;
+        let mutations = MutationCount::default();
+        let group = SuspectGroup { cause, example, mutations, accepted_at: None };
+        Some(TriagedInput { group, trial, rank })
     }
 
     /// Each input that is not suspect shows that its blocks are no cause.
@@ -77,24 +101,29 @@ impl SuspectTriage<'_, '_> {
     }
 
     /// Merges each group into a better one that explains it.
-    fn distinct(&mut self, groups: Vec<SuspectGroup>) -> Vec<SuspectGroup> {
+    fn distinct(&mut self, groups: Vec<SuspectGroup>) -> Vec<TriagedInput> {
         let mut ranked = Vec::new();
-        for group in groups {
-            let trial = self.trial(&group.example.bytes);
-            if let Some((cause, rank)) = self.cause(&trial, group.example.bytes.len()) {
-                ranked.push(TriagedInput { group: SuspectGroup { cause, ..group }, trial, rank });
+        for SuspectGroup { example, mutations, accepted_at, .. } in groups {
+            if let Some(mut input) = self.examined(example) {
+                input.group = SuspectGroup { mutations, accepted_at, ..input.group };
+                ranked.push(input);
             }
         }
         // One fault without a branch can have many causes, which must not displace the others.
         ranked.sort_by_key(|TriagedInput { group, rank, .. }| {
-            (!group.is_accepted, group.cause.kind, !group.cause.contrasts.is_empty(), *rank)
+            (
+                group.accepted_at.is_none(),
+                group.cause.kind,
+                !group.cause.contrasts.is_empty(),
+                *rank,
+            )
         });
         let is_narrow = self.guests.setup.has_narrow_causes;
         let mut distinct: Vec<TriagedInput> = Vec::new();
         for next in ranked {
             match distinct
                 .iter_mut()
-                .find(|it| !next.group.is_accepted && it.explains(&next, is_narrow))
+                .find(|it| next.group.accepted_at.is_none() && it.explains(&next, is_narrow))
             {
                 Some(TriagedInput { group, .. }) => {
                     group.example.number = group.example.number.min(next.group.example.number);
@@ -103,7 +132,7 @@ impl SuspectTriage<'_, '_> {
                 None => distinct.push(next),
             }
         }
-        distinct.into_iter().map(|it| it.group).collect()
+        distinct
     }
 
     fn shrunk(&mut self, input: Vec<u8>, gas_left: &mut u64) -> Vec<u8> {

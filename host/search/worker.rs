@@ -110,9 +110,9 @@ impl SearchWorker<'_> {
                 let varies = inputs.iter().map(|it| self.guests.varies(it, gas_max, values));
                 self.reply.varies = varies.collect();
             }
-            SearchWork::Triage { accepted, suspects } => {
+            SearchWork::Triage(inputs) => {
                 let triage = SuspectTriage { guests: &mut self.guests, usual, gas_max };
-                self.reply.groups = triage.run(accepted, suspects);
+                self.reply.groups = triage.run(inputs);
             }
         }
         SearchReply { failure: self.guests.failure.take(), ..std::mem::take(&mut self.reply) }

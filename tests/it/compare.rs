@@ -77,6 +77,13 @@ fn on_words(words: &[(&[u8; 4], &str)]) -> String {
     format!("(call $read) {} (call $show)", words.iter().map(test).collect::<String>())
 }
 
+/// Makes `NAME.wat` the interpreter of JavaScript, and returns a script, which it ignores.
+fn as_script(here: &Workplace, name: &str) -> String {
+    assert_eq!(here.run(&format!("module add {name}.wat --name quickjs")).code, 0);
+    here.file(format!("{name}.js"), "");
+    format!("{name}.js")
+}
+
 /// Returns a place with `copy.wat`, and with three inputs of which one is long.
 fn workplace() -> Workplace {
     let here = Workplace::new();

@@ -1,29 +1,26 @@
-//! The options of `compare --search`, and the files of its corpus.
+//! The options of `compare --search`, and its results.
 
 use std::collections::HashSet;
-use std::fs::Permissions;
-use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use serde_json::Value;
 
-use super::create_parent;
+use super::corpus::{create_corpus, read_history, save_history, save_input, skip_own_files};
 use super::paths::{files_below, real_path};
 use crate::ExitStatus;
-use compute_base::node_files::{NodeFiles, read_up_to};
-use compute_base::private_file;
 use compute_base::quantity::{count, counts, duration, sizes};
 use compute_compare::{
     ComparedInput, Comparison, ComparisonReport, ReportOptions, ScreeningOptions,
 };
 use compute_interface::figures::counted;
 use compute_interface::terminal::on_interrupt;
-use compute_search::{INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchOptions, SearchReport};
+use compute_search::{
+    AgreementHistory, INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchOptions, SearchReport,
+};
 
 const FINDINGS: &str = "findings";
 
@@ -129,6 +126,7 @@ impl SearchArgs {
             let coverage = self.coverage.then(measure).transpose()?;
             return Ok(SearchResults { coverage, shows_coverage: true, ..Default::default() });
         };
+        let history = self.corpus_with_history().map(read_history).transpose()?.unwrap_or_default();
         let search = InputSearch::compile(comparison, accepts)?;
         on_interrupt(end_search)?;
         let options = SearchOptions {
@@ -137,42 +135,60 @@ impl SearchArgs {
             seed: self.search_seed,
             bytes_max: self.search_bytes.map(|bytes| bytes as usize),
             earlier,
+            history: &history,
             findings: &self.corpus.clone().unwrap_or_default().join(FINDINGS),
             screening: ScreeningOptions {
                 sample: report.sample,
-                is_strict: report.is_strict,
                 accepted: &report.accepted,
                 is_interrupted: &|| IS_INTERRUPTED.load(Ordering::Relaxed),
             },
         };
         let (mut report, coverage) = search.run(comparison, &options)?;
         Ok(SearchResults {
-            errors: self.save(&report).err().into_iter().chain(report.failure.take()).collect(),
+            errors: self
+                .save(&report, &history)
+                .err()
+                .into_iter()
+                .chain(report.failure.take())
+                .collect(),
             shows_coverage: self.coverage,
             coverage: Some(coverage),
-            minimized: self.minimize.as_ref().map(|directory| {
-                format!(
-                    "{} in `{}`",
-                    counted(report.minimal.len() as u64, "input"),
-                    directory.display()
-                )
+            minimized: self.minimize.as_ref().map(|directory| match &report.minimal {
+                Some(inputs) => {
+                    format!(
+                        "{} in `{}`",
+                        counted(inputs.len() as u64, "input"),
+                        directory.display()
+                    )
+                }
+                None => "nothing, because not all inputs had run before the interrupt".to_owned(),
             }),
             search: Some(report),
         })
     }
 
+    /// A search without `--accept` leaves the history as it is.
+    fn corpus_with_history(&self) -> Option<&Path> {
+        self.corpus.as_deref().filter(|_| !self.accept.is_empty())
+    }
+
     /// Tries each file, and returns the first error.
-    fn save(&self, report: &SearchReport) -> anyhow::Result<()> {
+    fn save(&self, report: &SearchReport, former: &AgreementHistory) -> anyhow::Result<()> {
         let mut result = Ok(());
         for finding in &report.findings {
             result = result.and(save_input(&finding.path, &finding.bytes));
         }
         let new = report.kept.iter().filter(|kept| kept.number > 0);
         let kept = new.flat_map(|input| Some((self.corpus.as_ref()?, input)));
-        let minimal = report.minimal.iter().flat_map(|it| Some((self.minimize.as_ref()?, it)));
+        let minimal =
+            report.minimal.iter().flatten().flat_map(|it| Some((self.minimize.as_ref()?, it)));
         for (directory, input) in kept.chain(minimal) {
             let path = directory.join(report.file_name(&input.bytes));
             result = result.and(save_input(&path, &input.bytes));
+        }
+        let history = report.history.as_ref().filter(|history| *history != former);
+        if let Some((corpus, history)) = self.corpus_with_history().zip(history) {
+            result = result.and(save_history(corpus, history));
         }
         result
     }
@@ -198,42 +214,6 @@ impl SearchResults {
         }
         Ok(object)
     }
-}
-
-fn create_corpus(directory: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(directory)
-        .and_then(|()| NodeFiles::default().check_path(directory))
-        .and_then(|()| private_file::temporary_in(directory, ".tmp").map(drop))
-        .with_context(|| format!("cannot write to the corpus `{}`", directory.display()))
-}
-
-/// The corpus may be among the inputs. Its files must not become seeds, which set the limits.
-fn skip_own_files(corpus: &Path, inputs: &mut Vec<ComparedInput>) {
-    let is_own = |input: &mut ComparedInput| {
-        real_path(input).is_some_and(|it| it.starts_with(corpus)) && SearchReport::has_saved(input)
-    };
-    let own: Vec<_> = inputs.extract_if(.., is_own).collect();
-    if inputs.is_empty() {
-        inputs.extend(own.into_iter().take(1));
-    }
-}
-
-/// Never replaces a file. Its name follows from its content, so one that exists is usually equal.
-fn save_input(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    if path.exists() {
-        let is_equal = read_up_to(path, bytes.len() as u64).is_ok_and(|it| it == bytes);
-        ensure!(is_equal, "`{}` has been changed; rename it, and search again", path.display());
-        return Ok(());
-    }
-    create_parent(path)?;
-    let create = || {
-        let mut file = tempfile::Builder::new()
-            .permissions(Permissions::from_mode(0o666))
-            .tempfile_in(path.with_file_name(""))?;
-        file.write_all(bytes)?;
-        private_file::persist_new(file, path)
-    };
-    create().with_context(|| format!("cannot write `{}`", path.display()))
 }
 
 /// Handles the first signal. The second ends the command.

@@ -69,7 +69,7 @@ impl Comparison<'_> {
     }
 
     fn gaps(&self, report: &ComparisonReport, options: &ReportOptions) -> Vec<ComparisonGap> {
-        let InputCounts { inputs, trapped, unread, .. } = report.counts;
+        let InputCounts { inputs, answered, trapped, unread, accepted, .. } = report.counts;
         let inputs = counted(inputs, "input");
         let first = |class| {
             report.inputs.iter().find(|it| it.is_equal && it.class == class && !it.is_accepted())
@@ -86,6 +86,10 @@ impl Comparison<'_> {
         if let Some(first) = first(RunClass::Unread) {
             let summary = format!("no guest reads {unread} of {inputs}");
             gaps.push(ComparisonGap::with_example(summary, &first.input, UNREAD_REMEDY));
+        }
+        if accepted > 0 && answered == 0 && options.search.is_none_or(|it| it.answered == 0) {
+            let summary = "the guests answer no input alike".to_owned();
+            gaps.push(ComparisonGap::new(summary, "add inputs that are no accepted findings"));
         }
         if let [first, ..] = &options.programs[..] {
             let summary =

@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use compute_host::digest::Digest;
 use serde_json::json;
 
 use super::search::{findings, names_in};
-use super::{ENDLESS, FAIL, SAY, guest, on_words, report, says, workplace};
+use super::{ENDLESS, FAIL, SAY, as_script, guest, on_words, report, says, workplace};
 use crate::support::Workplace;
 
 const JOB: &str = "copy.wat new.wat in --engines winch --gas 2M --strict --require-all \
@@ -81,6 +82,72 @@ fn an_accepted_cause_excuses_only_inputs_of_the_search() {
     let mut found = findings(&here, &report(&here, JOB));
     found.retain(|finding| !finding.contains("new!"));
     assert_eq!(found, ["difference bug?", "trap oops"]);
+}
+
+/// Returns a body in which all `changed` words take one branch, which then is their cause.
+fn one_branch(changed: &[&[u8; 4]], other: &str) -> String {
+    let has = |word| format!("(call $has (i32.const {})) (i32.or)", u32::from_le_bytes(word));
+    let is_changed: String = changed.iter().map(|word| has(**word)).collect();
+    let branch = format!("(call $read) (i32.const 0) {is_changed} (if (then {SAY}))");
+    on_words(&[(b"bug?", ""), (b"more", other)]).replace("(call $read)", &branch)
+}
+
+#[test]
+fn a_file_that_has_agreed_since_a_review_is_not_excused() {
+    let here = workplace();
+    let change = |changed: &[_], other| guest(&here, "new", "text", &one_branch(changed, other));
+    let found = || findings(&here, &report(&here, JOB));
+    let passes = || says(&here.run(&format!("compare {JOB}")), 0, &["with an accepted cause"]);
+    let accept = |word: &str| {
+        for name in names_in(&here, "corpus/findings") {
+            let file = here.path("corpus/findings").join(&name);
+            if fs::read(&file).unwrap().escape_ascii().to_string().contains(word) {
+                fs::rename(file, here.path("known").join(name)).unwrap();
+            }
+        }
+    };
+    fs::create_dir(here.path("known")).unwrap();
+    change(&[b"new!"], "");
+    assert_eq!(found(), ["difference new!"]);
+    accept("new!");
+    passes();
+
+    // Neither a repeat nor the review of another change hides the regression.
+    change(&[b"new!", b"bug?"], FAIL);
+    assert!(found().iter().any(|finding| finding.contains("more")));
+    accept("more");
+    for _ in 0..2 {
+        assert!(found().iter().any(|finding| finding.contains("bug?")));
+    }
+    change(&[b"new!"], FAIL);
+    passes();
+
+    change(&[b"new!", b"bug?"], FAIL);
+    assert_eq!(report(&here, JOB)["verdict"], "disagree");
+    accept("bug?");
+    passes();
+
+    here.file("corpus/.history.json", "<<<<<<<");
+    here.run(&format!("compare {JOB}")).is_error("restore it, or remove it");
+}
+
+#[test]
+fn against_a_script_an_accepted_file_excuses_only_itself() {
+    let here = with_accepted(&[(b"new!", SAY)]);
+    let text = "a new! input of an earlier search";
+    here.file(format!("corpus/{}.txt", &Digest::of(text.as_bytes()).to_string()[..12]), text);
+    assert_eq!(report(&here, JOB)["verdict"], "agree");
+    let job = JOB.replace("copy.wat", &as_script(&here, "copy"));
+    let found = report(&here, &job);
+    assert_eq!((&found["verdict"], &found["counts"]["accepted"]), (&json!("disagree"), &json!(1)));
+}
+
+#[test]
+fn accepted_findings_alone_are_no_complete_comparison() {
+    let here = with_accepted(&[(b"new!", SAY)]);
+    let line = "compare copy.wat new.wat known --accept known --engines winch";
+    says(&here.run(line), 0, &["but the guests answer no input alike"]);
+    says(&here.run(&format!("{line} --require-all")), 2, &["answer no input alike"]);
 }
 
 #[test]

@@ -8,7 +8,9 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
 use super::planted::build;
-use super::{CLOCK, ENDLESS, FAIL, RANDOM, SAVE, SAY, guest, on_words, report, says, workplace};
+use super::{
+    CLOCK, ENDLESS, FAIL, RANDOM, SAVE, SAY, as_script, guest, on_words, report, says, workplace,
+};
 use crate::support::{Workplace, require, root, size, wait_until};
 
 /// Returns the kind and the content of each finding.
@@ -136,7 +138,8 @@ fn a_search_is_as_strict_as_a_comparison_of_its_corpus() {
             guest(&here, "old", "odd", &on_words(&[(b"word", old), (b"both", both)]));
             guest(&here, "new", "odd", &on_words(&[(b"word", new), (b"both", both)]));
             let strictness = rng.choice(["--strict", "--strict --require-all", ""]).unwrap();
-            let line = format!("old.wat new.wat in --engines winch --gas 2M {strictness}");
+            let old = if seed % 3 == 0 { as_script(&here, "old") } else { "old.wat".to_owned() };
+            let line = format!("{old} new.wat in --engines winch --gas 2M {strictness}");
             let search = report(&here, &format!("{line} --search={inputs} --corpus kept"));
             let plain = report(&here, &line.replace(" in ", " in kept "));
             assert!(rank(&search) >= rank(&plain), "seed {seed}:\n{search}\n{plain}");
@@ -162,6 +165,20 @@ fn a_dependence_of_rare_inputs_is_found() {
     }
 }
 
+/// All inputs read random bytes, and only one in the corpus differs with another seed.
+#[test]
+fn a_script_gets_other_seeds_on_all_kept_inputs() {
+    let here = workplace();
+    let random = "(drop (call $random_get (i32.const 512) (i32.const 1)))";
+    let is_odd = "(i32.and (i32.load (i32.const 512)) (i32.const 1))";
+    let odd = format!("(if {is_odd} (then {SAY}))");
+    guest(&here, "old", "odd", &format!("{random} {}", on_words(&[(b"word", &odd)])));
+    guest(&here, "new", "odd", &format!("{random} {}", on_words(&[(b"word", "")])));
+    let script = as_script(&here, "old");
+    let line = format!("compare {script} new.wat in --search=1500 --engines winch --sample 1");
+    says(&here.run(&line), 1, &["differ in the output with --seed", "\"word\""]);
+}
+
 #[test]
 fn a_minimal_corpus_has_the_same_coverage() {
     let here = workplace();
@@ -176,6 +193,35 @@ fn a_minimal_corpus_has_the_same_coverage() {
     assert_eq!(coverage("in --minimize small"), coverage("small --coverage"));
     assert!(names_in(&here, "small").len() < 12);
     here.run("compare one.wat in --minimize small").is_error("is not empty");
+}
+
+/// The search stops both long runs before the branch in which they differ.
+#[test]
+fn a_minimal_corpus_keeps_the_files_that_were_stopped() {
+    let here = workplace();
+    let count = "(local.tee $n (i32.add (local.get $n) (i32.const 1)))";
+    let slow = format!("(loop (br_if 0 (i32.ne {count} (i32.const 20000000))))");
+    guest(&here, "one", "", &on_words(&[(b"slow", &slow), (b"more", SAVE)]));
+    here.file("kept/a", "slow");
+    here.file("kept/b", "slow more");
+    let coverage = |inputs: &str| {
+        report(&here, &format!("one.wat {inputs} --engines winch"))["coverage"].take()
+    };
+    coverage("in --corpus kept --minimize small");
+    assert_eq!(coverage("small --coverage"), coverage("in kept --coverage"));
+}
+
+#[test]
+fn an_interrupt_leaves_no_partial_minimal_corpus() {
+    let here = workplace();
+    guest(&here, "one", "", &on_words(&[(b"spin", ENDLESS)]));
+    here.file("in/spin.txt", "spin");
+    let line = "compare one.wat in --minimize small --timeout 3s --gas 1000G --engines winch";
+    let child = here.command(line.split(' ')).stdout(Stdio::piped()).spawn().unwrap();
+    wait_until("a confined worker", || confined_worker(child.id()).is_some());
+    kill_process(Pid::from_child(&child), Signal::INT).unwrap();
+    let said = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+    assert!(said.contains("nothing, because") && names_in(&here, "small").is_empty(), "{said}");
 }
 
 /// Without its hints, each of these needs far more than 100,000 inputs.
