@@ -35,15 +35,27 @@ impl LocalUserGuard {
             Some(user) if is_nodes_user(user) => {}
             Some(user) if is_open => self.warning.call_once(|| warn_of(user)),
             None if is_open => {}
-            _ => {
-                let detail = "this node has no tokens, so only its own user and root may use \
-                    this, and the request is not known to be theirs; its owner can create a token \
-                    for you with `node token new NAME --permission run --save`";
-                return Err(HttpProblem::new(403, "other_user", detail));
+            Some(_) => {
+                let remedy = "its owner can create a token for you with \
+                    `node token new NAME --permission run --save`";
+                return Err(refusal(remedy));
+            }
+            None => {
+                let remedy = "if you are its owner, as in a Windows browser with WSL, sign in with \
+                    the token of `node token new NAME --permission admin --save`";
+                return Err(refusal(remedy));
             }
         }
         Ok(())
     }
+}
+
+fn refusal(remedy: &str) -> HttpProblem {
+    let detail = format!(
+        "this node has no tokens, so only its own user and root may use this, and the request is \
+        not known to be theirs; {remedy}"
+    );
+    HttpProblem::new(403, "other_user", detail)
 }
 
 fn warn_of(user: u32) {

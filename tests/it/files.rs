@@ -72,6 +72,7 @@ fn photographs_on_the_card_of_a_camera_stay() {
         mount.exfat-fuse $loop card >/dev/null; mkdir card/DCIM; cp photo card/DCIM/A.PNG
         $NODE compute convert card/DCIM --to 'png 4' || echo ended with $?
         $NODE compute convert card/DCIM --to 'png 4' --out card/DCIM || echo ended with $?
+        $NODE price offer 1; $NODE backup card/backup || echo ended with $?
         cmp photo card/DCIM/A.PNG && echo whole";
     let mut shell = Command::new("sh");
     shell
@@ -79,7 +80,8 @@ fn photographs_on_the_card_of_a_camera_stay() {
         .current_dir(here.path(""))
         .env("NODE", crate::support::precompiled_node());
     let ran = Ran::of(shell);
-    assert_eq!(ran.stdout.matches("ended with 2\n").count(), 2, "{ran:?}");
+    assert_eq!(ran.stdout.matches("ended with 2\n").count(), 3, "{ran:?}");
+    assert!(ran.stdout.contains("copy only an encrypted archive"), "{ran:?}");
     assert!(ran.stdout.ends_with("whole\n") && !ran.stdout.contains("remove"), "{ran:?}");
 }
 

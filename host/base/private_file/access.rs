@@ -137,7 +137,8 @@ struct NotPrivate {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "`{}` must be accessible to this user only, but its file system stores no permissions, and \
-    `chmod` has no effect (a Windows drive stores them with the mount option `metadata`)",
+    `chmod` has no effect; use a local disk, and copy only an encrypted archive to this drive (in \
+    WSL, a Windows drive stores permissions with the mount option `metadata`)",
     path.display()
 )]
 struct NoPermissions {
