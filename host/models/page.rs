@@ -29,6 +29,12 @@ fn choice(models: &[ModelRecord], task: ModelTask) -> Option<Markup> {
     those().next().map(|_| field("Model", &select))
 }
 
+/// Returns whether the chat has something to show: a model, or the error of their store.
+pub fn offers_chat(service: &ModelService) -> bool {
+    let models = service.models.list();
+    models.map_or(true, |models| models.iter().any(|model| model.task == ModelTask::Generate))
+}
+
 /// Renders the chat.
 pub fn chat(service: &ModelService) -> Result<Markup, HttpProblem> {
     let models = service.models.list().map_err(|error| HttpProblem::of_host("store", &error))?;

@@ -22,15 +22,18 @@ const SCRIPTS: usize = 14;
 
 const PARTS: [&str; 6] = ["overview", "slices", "runs", "modules", "prices", "courier"];
 
+/// A node without models and prices has no link to these.
+const UNUSED_PAGES: [&str; 3] = ["/chat", "/customers", "/earnings"];
+
 /// Starts a node with a run and a module, and returns the paths of its pages: those in the
-/// navigation, and two of runs.
+/// navigation, the unused ones, and two of runs.
 fn node_with_pages() -> (TestNode, Vec<String>) {
     let node = TestNode::start();
     run_slice(&node, &[], "workload=transcode&id=one", b"slice");
     add_unnamed(&node, &[], &returning(0));
     let mut paths = navigation(&page_of(&node, &[], "/"));
-    assert!(paths.len() >= 9, "{paths:?}");
-    paths.extend(["/runs/one", "/runs/none"].map(str::to_owned));
+    assert!(paths.len() >= 8, "{paths:?}");
+    paths.extend(UNUSED_PAGES.into_iter().chain(["/runs/one", "/runs/none"]).map(str::to_owned));
     (node, paths)
 }
 
@@ -129,6 +132,17 @@ fn the_pages_are_complete_without_scripts() {
     ] {
         assert!(page_of(&node, &[], path).text.contains(text), "{path}");
     }
+}
+
+#[test]
+fn the_navigation_omits_pages_that_a_node_does_not_use() {
+    let links = |node: &TestNode, headers: &[(&str, &str)]| {
+        let links = navigation(&page_of(node, headers, "/"));
+        UNUSED_PAGES.map(|page| links.iter().any(|link| link.ends_with(page)))
+    };
+    assert_eq!(links(&TestNode::start(), &[]), [false; 3]);
+    let seller = market::selling_node();
+    assert_eq!(links(&seller, &[("authorization", "Bearer boss")]), [false, true, true]);
 }
 
 #[test]

@@ -95,7 +95,10 @@ def add_modules(browser, node):
     assert browser.drop(node.file("fails.wat", FAILS)) == ["upload", "run"]
     browser.accept("upload", "1 of 1 done.", name="fails")
     browser.sees("#results", "is added as fails")
+    browser.drop(node.file("-old.wat", FAILS), node.file("it's new.wat", FAILS))
+    browser.sees("#compare", """compare ./-old.wat 'it'\\''s new.wat' INPUTS""")
     browser.drop(node.file("refused.wat", REFUSED))
+    assert not browser.find("#compare").is_displayed()
     browser.accept("upload", "0 of 1 done, 1 failed.", name="")
     report = browser.text("#results li")
     assert browser.count("#results ol li") >= 2 and "evil" in report, report
@@ -297,7 +300,8 @@ def with_media(browser, node):
 def with_models(browser, node):
     for name, model in MODELS.items():
         node.command("compute", "model", "add", model, "--name", name)
-    browser.open(node.url + "/chat")
+    browser.open(node.url + "/")
+    browser.go("Chat")
     for turn, prompt in enumerate(["My name is Ada. Say hello.", "What is my name?"], 1):
         browser.find("textarea").send_keys(prompt, Keys.ENTER)
         browser.until("the response", lambda: browser.count("#messages :is(.badge, .bad)") == turn, COMPILING_S)

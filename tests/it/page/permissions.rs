@@ -7,7 +7,7 @@ use compute_host::access::Secret;
 use compute_host::job::{IMAGE, Workload};
 
 use super::markup::Markup;
-use super::{PARTS, add_unnamed, navigation, parse, run_slice};
+use super::{PARTS, UNUSED_PAGES, add_unnamed, navigation, parse, run_slice};
 use crate::support::fixtures::ENDLESS;
 use crate::support::{Message, TestNode, wait_until};
 
@@ -73,14 +73,10 @@ fn each_token_sees_the_pages_of_its_permissions() {
     assert_eq!(node.request("GET /", &basic, b"").status(), 200);
     let all = navigation(&page_as(&node, "dave", "/"));
     for (token, pages, offers) in [
-        (
-            "alice",
-            "chat runs sessions modules prices status",
-            "proof script image audio video onnx run",
-        ),
+        ("alice", "runs sessions modules prices status", "proof script image audio video onnx run"),
         (
             "bob",
-            "chat runs sessions modules prices status",
+            "runs sessions modules prices status",
             "proof upload script image audio video onnx run",
         ),
         ("carol", "courier status", "proof"),
@@ -94,6 +90,8 @@ fn each_token_sees_the_pages_of_its_permissions() {
             let status = get_as(&node, token, &link[1..]).status();
             assert_eq!(status, if links.contains(link) { 200 } else { 403 }, "{token}: {link}");
         }
+        let statuses = UNUSED_PAGES.map(|page| get_as(&node, token, page).status());
+        assert_eq!(statuses, [if pages.contains("runs") { 200 } else { 403 }, 403, 403], "{token}");
         for part in PARTS {
             let page = part.replace("overview", "status").replace("slices", "runs");
             let status = get_as(&node, token, &format!("/page/{part}")).status();

@@ -104,11 +104,25 @@ impl UiPage {
             Self::Cluster => caller.may(Permission::Admin) && state.cluster.is_some(),
         }
     }
+
+    /// A page that this node has no use for is not in the navigation, but its address answers.
+    fn is_in_use(self, state: &AppState) -> bool {
+        let market = &state.market.market;
+        match self {
+            Self::Chat => compute_models::page::offers_chat(&state.models),
+            // A former seller still has accounts, and their unit.
+            Self::Customers | Self::Earnings => {
+                market.price_list().is_some() || !market.unit().is_empty()
+            }
+            _ => true,
+        }
+    }
 }
 
 /// Renders the links to the pages that the caller may see.
 pub fn navigation(state: &AppState, caller: &Caller, current: UiPage, root: &str) -> Markup {
     let pages = UiPage::ALL.into_iter().filter(|page| page.is_visible_to(caller, state));
+    let pages = pages.filter(|page| *page == current || page.is_in_use(state));
     html! {
         nav aria-label="Pages" {
             ul {

@@ -1,5 +1,6 @@
 //! The drop area, which takes any file. Its script shows the offers that fit the file.
 
+use compute_base::program;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::page::offer;
@@ -34,6 +35,9 @@ pub fn drop_area(state: &AppState, caller: &Caller) -> Markup {
                 (compute_models::page::offers(&state.models))
                 (super::form::run_offer(state, caller))
             }
+        }
+        p #compare .note data-program=(program::name()) hidden {
+            "To check that these modules compute the same, run this in their directory: " code {}
         }
         p #progress role="status" {}
         button #save-all type="button" data-save-all hidden { "Save all" }

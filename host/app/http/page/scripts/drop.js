@@ -130,9 +130,28 @@ function fitting(form) {
   return fits(chosen.map(kindOf)) ? chosen.filter(isOfKind) : [];
 }
 
+/**
+ * Returns a file's name as one word of a shell, which no command takes for an option.
+ * @param {File} file
+ */
+function shellWord({ name }) {
+  const path = name.startsWith('-') ? `./${name}` : name;
+  return /^[\w./+-]+$/u.test(path) ? path : `'${path.replaceAll("'", "'\\''")}'`;
+}
+
+/** @param {File[]} files */
+function showCompareCommand(files) {
+  const modules = files.filter((file) => kindOf(file) === 'module').map(shellWord);
+  const hint = byId('compare');
+  hint.hidden = modules.length < 2;
+  const command = `${hint.dataset.program} compare ${modules.join(' ')} INPUTS`;
+  find('code', HTMLElement, hint).textContent = printable(command);
+}
+
 /** @param {File[]} files */
 function choose(files) {
   chosen = files;
+  showCompareCommand(files);
   const forms = [...byId('offers').querySelectorAll('form')];
   for (const form of forms) {
     const { length } = fitting(form);
