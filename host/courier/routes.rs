@@ -1,5 +1,5 @@
-//! `/v1/courier`: bundles that carriers deliver, and the counts of the courier. docs/courier.md has
-//! the protocol.
+//! `/v1/courier`: bundles that carriers deliver, and the counts of the courier.
+//! docs/reference/courier.md has the protocol.
 
 mod join;
 pub mod outbox;
@@ -83,7 +83,7 @@ const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";
 
 /// Receives a bundle that its carrier has signed.
 ///
-/// docs/courier.md has the protocol.
+/// docs/reference/courier.md has the protocol.
 #[utoipa::path(
     post, path = "/v1/courier/bundles", operation_id = "deliverBundle", security(()),
     params(

@@ -53,7 +53,7 @@ pub struct ProblemBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>, nullable = false)]
     pub report: Option<Value>,
-    /// Final refusal of a bundle, signed by this node, in base64. docs/courier.md describes it.
+    /// Final refusal of a bundle, signed by this node, in base64; see docs/reference/courier.md.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false, format = Byte)]
     pub refusal: Option<String>,

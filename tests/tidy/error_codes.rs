@@ -36,7 +36,7 @@ fn each_outcome_and_error_code_is_documented() {
 
 #[test]
 fn each_refusal_of_a_delivery_is_documented() {
-    let document = read(root().join("docs/courier.md"));
+    let document = read(root().join("docs/reference/courier.md"));
     let is_name = |text: &&str| {
         text.contains('_') && text.chars().all(|c| c.is_ascii_lowercase() || c == '_')
     };
@@ -52,7 +52,10 @@ fn each_refusal_of_a_delivery_is_documented() {
     let refusals = names_in("courier/receive.rs", "=> (\"");
     assert!(refusals.len() >= 8, "{refusals:?}");
     for name in refusals {
-        assert!(document.contains(&format!("`{name}`")), "docs/courier.md lacks `{name}`");
+        assert!(
+            document.contains(&format!("`{name}`")),
+            "docs/reference/courier.md lacks `{name}`"
+        );
     }
 }
 
