@@ -243,9 +243,10 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
         make_output_directory(out)?;
     }
     args.filter.add_trees(args.inputs.root());
-    args.inputs.tree_filter = Some(TreeFilter::of_inputs(&args.filter, args.out.as_deref()));
-    let step = args.step(session)?;
     let named = args.lists.named(&args.paths)?;
+    let filter = TreeFilter::of_inputs(&args.filter, args.out.as_deref());
+    args.inputs.tree_filter = args.inputs.root().map(|root| filter.for_root(root, &named));
+    let step = args.step(session)?;
     let program = step.script.clone().or_else(|| step.module.clone().map(PathBuf::from));
     if let Some(program) = program.filter(|_| named.is_empty()) {
         ensure!(!args.split.is_given(), "--split and --reduce need an input file");

@@ -9,6 +9,7 @@ use anyhow::{Context as _, bail};
 use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::{ArchivedData, read_up_to};
 use compute_interface::exclude::is_system_file;
+use compute_interface::exclude::is_unreadable;
 use compute_jobs::gzip::GzipReader;
 use compute_jobs::job::COPIED_BYTES_MAX;
 use compute_layout::paths::is_of_system;
@@ -71,7 +72,9 @@ pub fn read_for_proof(
             let archive = if is_as_found { bytes } else { plain(bytes, left_out)?.into_bytes() };
             return Ok(PackedDirectory { archive, sources: vec![path.to_owned()] });
         }
-        let filters = filter.for_proof(proof, &[path]);
+        let mut filters = filter.for_proof(proof, &[path]);
+        filters
+            .extend(filter.apart_from_inputs().iter().flat_map(|it| it.for_proof(proof, &[path])));
         let usual = pack(path, is_system_file, filters.first(), left_out)?;
         if is_named(&usual.archive) {
             return Ok(usual);
@@ -148,10 +151,17 @@ fn pack(
 ) -> anyhow::Result<PackedDirectory> {
     let patterns = filter.map(TreeFilter::patterns).transpose()?;
     let out = filter.and_then(|filter| filter.out_below(top));
-    let (mut results, mut excluded) = (Vec::new(), Vec::new());
+    let excludes_only_unreadable = filter.is_some_and(|it| it.excludes_only_unreadable);
+    let [mut excluded, mut kept_matches] = [Vec::new(), Vec::new()];
+    let mut results = Vec::new();
     let mut is_skipped = |path: &Path, is_directory| {
         let source = top.join(path);
-        if patterns.as_ref().is_some_and(|it| it.excludes(path, is_directory)) {
+        let mut is_excluded = patterns.as_ref().is_some_and(|it| it.excludes(path, is_directory));
+        if is_excluded && excludes_only_unreadable && !is_unreadable(&source) {
+            kept_matches.push(path.display().to_string());
+            is_excluded = false;
+        }
+        if is_excluded {
             excluded.push(path.display().to_string());
         } else if out.as_ref().is_some_and(|out| path.starts_with(out)) && is_of_command(&source) {
             results.push(path.to_owned());
@@ -168,6 +178,7 @@ fn pack(
         Ok(packer.finish()?)
     });
     left_out.excluded.extend(excluded);
+    left_out.kept_matches.extend(kept_matches);
     packed.map_err(|error| with_remedy(error, filter.is_some()))
 }
 

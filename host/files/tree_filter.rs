@@ -15,17 +15,34 @@ use crate::output_directory::TEMPORARY;
 #[derive(Clone, Default)]
 pub struct TreeFilter {
     exclude: Vec<String>,
+    pub(crate) excludes_only_unreadable: bool,
     /// The directory of the results.
     pub out: Option<PathBuf>,
 }
 
 impl TreeFilter {
     pub const fn new(exclude: Vec<String>, out: Option<PathBuf>) -> Self {
-        Self { exclude, out }
+        Self { exclude, excludes_only_unreadable: false, out }
     }
 
     pub fn of_inputs(filter: &InputFilter, out: Option<&Path>) -> Self {
         Self::new(filter.patterns().to_vec(), out.map(Path::to_owned))
+    }
+
+    /// Returns the filter for the `root` of a run. An excluded input must not reach the guest
+    /// through a root that contains the inputs. In another root, such as a library, a match is a
+    /// coincidence.
+    #[must_use]
+    pub fn for_root(self, root: &Path, inputs: &[PathBuf]) -> Self {
+        let root = root.canonicalize().unwrap_or_default();
+        let mut real = inputs.iter().filter_map(|input| input.canonicalize().ok());
+        let is_apart = !inputs.is_empty() && !real.any(|input| input.starts_with(&root));
+        Self { excludes_only_unreadable: is_apart, ..self }
+    }
+
+    /// Returns the filter for a root without the inputs, if it can give another tree.
+    pub(crate) fn apart_from_inputs(&self) -> Option<Self> {
+        (!self.exclude.is_empty()).then(|| Self { excludes_only_unreadable: true, ..self.clone() })
     }
 
     pub(crate) fn patterns(&self) -> anyhow::Result<ExcludePatterns> {

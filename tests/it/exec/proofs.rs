@@ -108,6 +108,25 @@ fn a_guest_can_write_to_the_directory_above_the_results() {
     assert_eq!(ran.code, 0, "{ran:?}");
 }
 
+/// Release 0.6.0 has applied `--exclude` only to inputs.
+#[test]
+fn exclusions_leave_a_root_without_the_inputs_whole() {
+    let here = project();
+    here.file("tool.wat", tool("cat lookup.json"));
+    here.file("library/lookup.json", "table");
+    here.file("in/a", "");
+    here.file("in/b.json", "");
+    let job = "--module tool.wat --root library";
+    for out in ["results", "library/results"] {
+        let ran = here.run(&format!("run in {job} --exclude *.json --out {out}"));
+        assert!(ran.code == 0 && ran.stderr.contains("does not remove `lookup.json`"), "{ran:?}");
+        assert_eq!(fs::read(here.path(format!("{out}/a.output"))).unwrap(), b"table");
+        for exclude in ["", " --exclude *.json"] {
+            assert_agrees(&here, &format!("verify {out}/a.proof in/a {job}{exclude}"));
+        }
+    }
+}
+
 #[test]
 fn results_and_exclusions_do_not_change_a_root() {
     for out in ["results", "build/results", "."] {
