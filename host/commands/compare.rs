@@ -94,8 +94,8 @@ pub struct CompareArgs {
     /// Fail if a result depends on the seed or the time
     #[arg(long)]
     strict: bool,
-    /// Fail if guests trap alike, an input is unread or is a program, a linked directory is left
-    /// out, or an expected result has no input
+    /// Fail if anything was not compared: for example if guests trap alike, an input is unread, a
+    /// linked directory is left out, or an expected result has no input
     #[arg(long)]
     require_all: bool,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi. The first runs all inputs,
@@ -194,6 +194,7 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         programs: if has_named_guests { Vec::new() } else { args.native_programs() },
         left_out,
         accepted,
+        accepts: !args.search.accept.is_empty(),
         search: None,
     };
     let searched = args.search.run(&mut comparison, &earlier, &options);

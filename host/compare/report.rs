@@ -51,6 +51,8 @@ pub struct ReportOptions {
     pub left_out: Vec<LeftOutGroup>,
     /// The contents of the accepted findings.
     pub accepted: Vec<Vec<u8>>,
+    /// Whether the user accepts findings, even if there is none yet.
+    pub accepts: bool,
     pub search: Option<SearchTotals>,
 }
 
@@ -70,7 +72,7 @@ pub struct SearchTotals {
 
 impl ReportOptions {
     /// Returns the records of the user's inputs, and those of the findings, accepted or new.
-    fn split<'a>(&self, records: &'a [TrialRecord]) -> (&'a [TrialRecord], &'a [TrialRecord]) {
+    fn split<'a, T>(&self, records: &'a [T]) -> (&'a [T], &'a [T]) {
         let findings = self.accepted.len() + self.search.map_or(0, |search| search.findings);
         records.split_at(records.len() - findings)
     }
@@ -141,8 +143,7 @@ impl Comparison<'_> {
         for dependence in &variations.dependences {
             self.add_dependence(dependence, &mut report);
         }
-        let marks = (!options.accepted.is_empty())
-            .then(|| Vec::from_iter(records.iter().map(TrialRecord::marks)));
+        let marks = options.accepts.then(|| Vec::from_iter(records.iter().map(TrialRecord::marks)));
         for varied in variations.records {
             let record = &mut records[varied.trial.input];
             if self.outweighs(&varied, record, options) {

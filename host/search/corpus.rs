@@ -181,7 +181,7 @@ impl<'a> SearchCorpus<'a> {
                     cause: cause.clone(),
                     example: input.clone(),
                     mutations: MutationCount::default(),
-                    accepted_at: None,
+                    accepted: None,
                 };
                 self.suspects.insert(cause, (rank, group));
             }

@@ -36,7 +36,6 @@ struct GuestCoverage {
 struct ChangedCode {
     changed_functions: u64,
     nearly_all: bool,
-    #[serde(skip)]
     has_changed_data: bool,
     #[serde(flatten)]
     coverage: GuestCoverage,
@@ -135,19 +134,21 @@ impl GuestCoverage {
 impl ChangedCode {
     fn lines(&self) -> Vec<String> {
         let reached = match self.coverage.reached_functions {
-            0 => "the inputs reach all code of none".to_owned(),
+            0 => "each has code that no input reaches".to_owned(),
             some => format!("the inputs reach all code of {}", count(some)),
         };
-        let none = "no function outside the standard library has changed";
         let first = match self.changed_functions {
             _ if self.nearly_all => {
                 return vec!["nearly all functions differ, as in a port".to_owned()];
             }
-            0 if self.has_changed_data => format!("{none}, but data have, which have no coverage"),
-            0 => none.to_owned(),
+            0 => "no function outside the standard library has changed".to_owned(),
             1 => format!("1 function has changed; {reached}"),
             many => format!("{} functions have changed; {reached}", count(many)),
         };
-        self.coverage.function_lines(first, " blocks unreached")
+        let mut lines = self.coverage.function_lines(first, " blocks unreached");
+        if self.has_changed_data {
+            lines.push("tables or strings have changed, which have no coverage".to_owned());
+        }
+        lines
     }
 }

@@ -1,56 +1,44 @@
-//! `AgreementHistory`: when the files of a corpus have last agreed.
+//! `AgreementHistory`: the files of a corpus that an accepted finding cannot explain.
 //!
 //! An intended change makes files of the corpus differ, and its accepted finding excuses them. But
-//! a file that has agreed since that finding was accepted shows another change, whatever its cause.
+//! if a file has agreed in builds in which that finding differed, then its difference has another
+//! reason, whatever its cause. Such a fact stays true, so the history only grows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use compute_compare::content_digits;
 use serde::{Deserialize, Serialize};
 
-use crate::messages::DatedInput;
+use crate::messages::ChangedFile;
 
-/// Time counts *reviews*: the searches that were the first with some accepted finding. So the
-/// history changes only when the corpus or the accepted findings do. The keys are content digits.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct AgreementHistory {
-    /// The review at which each finding was accepted.
-    accepted: BTreeMap<String, u32>,
-    /// The last review after which each file has agreed.
-    agreed: BTreeMap<String, u32>,
-}
+/// For each accepted finding, the files that have agreed beside it. Both are content digits.
+#[derive(Default, Serialize, Deserialize)]
+pub struct AgreementHistory(BTreeMap<String, BTreeSet<String>>);
 
 impl AgreementHistory {
-    fn last_review(&self) -> u32 {
-        self.accepted.values().chain(self.agreed.values()).copied().max().unwrap_or(0)
+    /// Returns the history of one search, in which the accepted `findings` have shown something.
+    pub(crate) fn of_search(findings: &[&[u8]], agreed: &BTreeSet<String>) -> Self {
+        Self(findings.iter().map(|finding| (content_digits(finding), agreed.clone())).collect())
     }
 
-    /// A finding that the history lacks is accepted at the next review.
-    pub(crate) fn dated_findings(&self, accepted: &[Vec<u8>]) -> Vec<DatedInput> {
-        let next_review = self.last_review().saturating_add(1);
-        let dated = |bytes: &Vec<u8>| {
-            let review = self.accepted.get(&content_digits(bytes)).copied();
-            DatedInput { review: review.unwrap_or(next_review), bytes: bytes.clone() }
-        };
-        accepted.iter().map(dated).collect()
-    }
-
-    /// Returns `None` for a file that has never agreed.
-    pub(crate) fn dated_file(&self, bytes: Vec<u8>) -> Option<DatedInput> {
-        Some(DatedInput { review: *self.agreed.get(&content_digits(&bytes))?, bytes })
-    }
-
-    /// Returns the history after a search. It keeps only the accepted findings that have `shown`
-    /// something, so one that returns later is accepted anew.
-    pub(crate) fn after(&self, shown: &[DatedInput], agreed: impl Iterator<Item = String>) -> Self {
-        if shown.is_empty() {
-            return Self::default();
+    /// Returns whether anything was new.
+    pub fn add(&mut self, more: &Self) -> bool {
+        let mut is_new = false;
+        for (finding, files) in &more.0 {
+            let known = self.0.entry(finding.clone()).or_default();
+            is_new |= !files.is_subset(known);
+            known.extend(files.iter().cloned());
         }
-        let accepted = shown.iter().map(|it| (content_digits(&it.bytes), it.review)).collect();
-        let mut history = Self { accepted, agreed: self.agreed.clone() };
-        let review = history.last_review();
-        history.agreed.extend(agreed.map(|file| (file, review)));
-        history
+        is_new
+    }
+
+    /// Returns `None` for a file that each of the `accepted` findings may explain.
+    pub(crate) fn changed_file(&self, bytes: Vec<u8>, accepted: &[Vec<u8>]) -> Option<ChangedFile> {
+        let file = content_digits(&bytes);
+        let has_agreed_beside = |finding: &Vec<u8>| {
+            self.0.get(&content_digits(finding)).is_some_and(|files| files.contains(&file))
+        };
+        let agreed_beside: Vec<_> = accepted.iter().map(has_agreed_beside).collect();
+        agreed_beside.contains(&true).then_some(ChangedFile { bytes, agreed_beside })
     }
 }

@@ -57,17 +57,17 @@ pub enum SearchWork {
 
 #[derive(Serialize, Deserialize)]
 pub struct TriageInputs {
-    pub accepted: Vec<DatedInput>,
+    pub accepted: Vec<Vec<u8>>,
     pub suspects: Vec<SuspectGroup>,
-    /// The suspect files of the corpus that have agreed in an earlier search.
-    pub changed: Vec<DatedInput>,
+    pub changed: Vec<ChangedFile>,
 }
 
-/// An input with the review at which it was accepted, or after which it has last agreed.
+/// A suspect file of the corpus that has agreed in an earlier search.
 #[derive(Serialize, Deserialize)]
-pub struct DatedInput {
-    pub review: u32,
+pub struct ChangedFile {
     pub bytes: Vec<u8>,
+    /// For each accepted finding, whether that finding has differed in such a search.
+    pub agreed_beside: Vec<bool>,
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -91,8 +91,8 @@ pub struct SuspectGroup {
     /// The best input, with the number of the first.
     pub example: NumberedInput,
     pub mutations: MutationCount,
-    /// If the example is an accepted finding, the review at which it was accepted.
-    pub accepted_at: Option<u32>,
+    /// If the example is an accepted finding, its index among those.
+    pub accepted: Option<usize>,
 }
 
 #[derive(Serialize, Deserialize)]

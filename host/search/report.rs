@@ -6,6 +6,7 @@ use compute_compare::{
     ComparedInput, Comparison, ComparisonReport, RecordedResults, SearchTotals, content_digits,
 };
 use compute_files::inputs::InputFile;
+use compute_files::left_out::first_of;
 use compute_interface::figures::{count, counted};
 use compute_layout::Verdict;
 use serde::Serialize;
@@ -45,6 +46,8 @@ pub struct SearchReport {
     omitted_findings: u64,
     /// The mutations that have the cause of an accepted finding.
     pub(crate) excused: MutationCount,
+    /// The files of the corpus with a difference or a trap for which a finding stands.
+    pub(crate) represented_files: Vec<String>,
     /// The inputs of the corpus that are not suspect, the shortest first.
     #[serde(skip)]
     pub kept: Vec<NumberedInput>,
@@ -52,9 +55,9 @@ pub struct SearchReport {
     /// is unknown. `None` if an interrupt has left files unread.
     #[serde(skip)]
     pub minimal: Option<Vec<NumberedInput>>,
-    /// The history after this search, if it has one.
+    /// The part of the history that this search has seen.
     #[serde(skip)]
-    pub history: Option<AgreementHistory>,
+    pub history: AgreementHistory,
     #[serde(skip)]
     pub failure: Option<anyhow::Error>,
     /// That of the first seed.
@@ -184,6 +187,13 @@ impl SearchReport {
         if self.omitted_findings > 0 {
             lines
                 .push(format!("{} more; fix these first, and search again", self.omitted_findings));
+        }
+        if !self.represented_files.is_empty() {
+            lines.push(format!(
+                "new or accepted findings also stand for {}; compare those to review them: {}",
+                counted(self.represented_files.len() as u64, "corpus file"),
+                first_of(&self.represented_files)
+            ));
         }
         report.more_rows.extend([("search", self.lines()), ("findings", lines)]);
     }

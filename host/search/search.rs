@@ -21,7 +21,8 @@ use crate::corpus::{KeptInput, SearchCorpus};
 use crate::coverage::SearchCoverage;
 use crate::history::AgreementHistory;
 use crate::messages::{
-    DatedInput, INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, TriageInputs, WorkerSetup,
+    ChangedFile, INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, TriageInputs,
+    WorkerSetup,
 };
 use crate::pool::{SearchPool, SearchedGuests};
 use crate::probes;
@@ -136,9 +137,9 @@ impl InputSearch {
         let stopped = contents(&earlier.stopped)?;
         let has_script = comparison.guests.len() > self.names.len();
         // Against a script, no cause excuses anything.
-        let accepted = options.history.dated_findings(if has_script { &[] } else { accepted });
-        let changed = contents(if accepted.is_empty() { &[] } else { &earlier.failed })?;
-        let changed = changed.into_iter().filter_map(|it| options.history.dated_file(it)).collect();
+        let excusing = if has_script { &[] } else { accepted };
+        let failed = contents(if excusing.is_empty() { &[] } else { &earlier.failed })?.into_iter();
+        let changed = failed.filter_map(|it| options.history.changed_file(it, excusing)).collect();
         campaign.report.extension =
             comparison.inputs[0].file.source.extension().unwrap_or_default().into();
 
@@ -150,7 +151,7 @@ impl InputSearch {
         let is_spent = is_interrupted();
         let is_interrupted = &|| !is_spent && is_interrupted();
         comparison.begin_phase("findings examined", campaign.corpus.suspects.len());
-        let shown = self.triage(&mut campaign, accepted, changed, is_interrupted);
+        let shown = self.triage(&mut campaign, excusing, changed, is_interrupted);
 
         let coverage = self.coverage_of(&campaign);
         let unjudged = [earlier.stopped, earlier.unread].concat();
@@ -163,10 +164,8 @@ impl InputSearch {
         screened.unwrap_or_else(|error| report.fail(error));
         report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
         report.minimal = has_run_all_files.then(|| minimal(&corpus, stopped));
-        report.history = shown.filter(|_| !has_script).map(|shown| {
-            let kept = report.kept.iter().map(|input| content_digits(&input.bytes));
-            options.history.after(&shown, kept.chain(earlier.agreed))
-        });
+        let kept = report.kept.iter().map(|input| content_digits(&input.bytes));
+        report.history = AgreementHistory::of_search(&shown, &kept.chain(earlier.agreed).collect());
         if is_interrupted() {
             report.end = SearchEnd::Interrupt;
         }
@@ -176,6 +175,9 @@ impl InputSearch {
             |it: &ComparedInput| report.findings.iter().any(|f| f.path == it.file.source);
         let unjudged = unjudged.into_iter().filter(|input| !is_finding(input));
         comparison.inputs.splice(users..users, unjudged.cloned());
+        let represented = earlier.failed.into_iter().filter(|input| !is_finding(input));
+        report.represented_files =
+            represented.map(|it| it.file.source.display().to_string()).collect();
         Ok((report, coverage))
     }
 
@@ -187,32 +189,32 @@ impl InputSearch {
         SearchCoverage::of(&self.names, &self.guests.setup.map, &campaign.corpus.reached)
     }
 
-    /// Returns the accepted findings that still show something. Without a reply, that is unknown,
-    /// and the suspects are the findings as they are.
-    fn triage(
+    /// Returns the accepted findings that still show something. Without a reply, the suspects are
+    /// the findings as they are.
+    fn triage<'a>(
         &self,
         campaign: &mut SearchCampaign<'_>,
-        accepted: Vec<DatedInput>,
-        changed: Vec<DatedInput>,
+        accepted: &'a [Vec<u8>],
+        changed: Vec<ChangedFile>,
         is_interrupted: &dyn Fn() -> bool,
-    ) -> Option<Vec<DatedInput>> {
+    ) -> Vec<&'a [u8]> {
         let suspects = std::mem::take(&mut campaign.corpus.suspects).into_values();
         let mut groups: Vec<_> = suspects.map(|(_, group)| group).collect();
-        let work = SearchWork::Triage(TriageInputs { accepted, suspects: groups.clone(), changed });
+        let inputs =
+            TriageInputs { accepted: accepted.to_vec(), suspects: groups.clone(), changed };
         let reply = SearchPool::start(&self.guests, 1).and_then(|mut pool| {
-            pool.submit(campaign.task(work));
+            pool.submit(campaign.task(SearchWork::Triage(inputs)));
             pool.next(is_interrupted)
         });
         let report = &mut campaign.report;
-        let mut shown = None;
         if let Ok(Some(reply)) = reply.map_err(|error| report.fail(error)) {
             groups = reply.groups;
-            shown = Some(Vec::new());
         }
         let map = &self.guests.setup.map;
-        for SuspectGroup { cause, example, mutations, accepted_at } in groups {
-            if let Some(review) = accepted_at {
-                shown.get_or_insert_default().push(DatedInput { review, bytes: example.bytes });
+        let mut shown = Vec::new();
+        for SuspectGroup { cause, example, mutations, accepted: index } in groups {
+            if let Some(finding) = index.and_then(|index| accepted.get(index)) {
+                shown.push(&finding[..]);
                 report.excused.add(mutations);
                 continue;
             }

@@ -5,7 +5,7 @@ use compute_compare::{BatchTest, ShrinkBudget, shrink};
 
 use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::guests::ProbedGuests;
-use crate::messages::{DatedInput, MutationCount, NumberedInput, SuspectGroup, TriageInputs};
+use crate::messages::{ChangedFile, MutationCount, NumberedInput, SuspectGroup, TriageInputs};
 use crate::trial::ProbedTrial;
 
 /// The budget for shrinking all inputs: about half a minute.
@@ -49,15 +49,14 @@ pub struct SuspectTriage<'a, 'b> {
 impl SuspectTriage<'_, '_> {
     pub fn run(mut self, inputs: TriageInputs) -> Vec<SuspectGroup> {
         let mut groups = Vec::new();
-        for DatedInput { review, bytes } in inputs.accepted {
+        for (index, bytes) in inputs.accepted.into_iter().enumerate() {
             let finding = self.examined(NumberedInput { number: 0, bytes });
-            groups.extend(finding.map(|it| SuspectGroup { accepted_at: Some(review), ..it.group }));
+            groups.extend(finding.map(|it| SuspectGroup { accepted: Some(index), ..it.group }));
         }
         groups.extend(inputs.suspects);
         let mut groups: Vec<_> = self.distinct(groups).into_iter().map(|it| it.group).collect();
         let mut gas_left = TOTAL_GAS;
-        for SuspectGroup { example, .. } in groups.iter_mut().filter(|it| it.accepted_at.is_none())
-        {
+        for SuspectGroup { example, .. } in groups.iter_mut().filter(|it| it.accepted.is_none()) {
             example.bytes = self.shrunk(std::mem::take(&mut example.bytes), &mut gas_left);
         }
         let mut findings = self.distinct(groups);
@@ -67,15 +66,16 @@ impl SuspectTriage<'_, '_> {
         findings.into_iter().map(|it| it.group).collect()
     }
 
-    /// A finding that was accepted before the file last agreed does not explain it. The file is not
-    /// shrunk, because it could become that finding.
-    fn add_changed(&mut self, file: DatedInput, findings: &mut Vec<TriagedInput>) {
+    /// The file is not shrunk, because it could become the accepted finding with its cause.
+    fn add_changed(&mut self, file: ChangedFile, findings: &mut Vec<TriagedInput>) {
         let Some(next) = self.examined(NumberedInput { number: 0, bytes: file.bytes }) else {
             return;
         };
-        let mut later =
-            findings.iter().filter(|it| it.group.accepted_at.is_none_or(|at| at > file.review));
-        if !later.any(|it| it.explains(&next, self.guests.setup.has_narrow_causes)) {
+        let explains = |finding: &TriagedInput| {
+            finding.group.accepted.is_none_or(|index| !file.agreed_beside[index])
+                && finding.explains(&next, self.guests.setup.has_narrow_causes)
+        };
+        if !findings.iter().any(explains) {
             findings.push(next);
         }
     }
@@ -85,7 +85,7 @@ impl SuspectTriage<'_, '_> {
         let trial = self.trial(&example.bytes);
         let (cause, rank) = self.cause(&trial, example.bytes.len())?;
         let mutations = MutationCount::default();
-        let group = SuspectGroup { cause, example, mutations, accepted_at: None };
+        let group = SuspectGroup { cause, example, mutations, accepted: None };
         Some(TriagedInput { group, trial, rank })
     }
 
@@ -103,27 +103,22 @@ impl SuspectTriage<'_, '_> {
     /// Merges each group into a better one that explains it.
     fn distinct(&mut self, groups: Vec<SuspectGroup>) -> Vec<TriagedInput> {
         let mut ranked = Vec::new();
-        for SuspectGroup { example, mutations, accepted_at, .. } in groups {
+        for SuspectGroup { example, mutations, accepted, .. } in groups {
             if let Some(mut input) = self.examined(example) {
-                input.group = SuspectGroup { mutations, accepted_at, ..input.group };
+                input.group = SuspectGroup { mutations, accepted, ..input.group };
                 ranked.push(input);
             }
         }
         // One fault without a branch can have many causes, which must not displace the others.
         ranked.sort_by_key(|TriagedInput { group, rank, .. }| {
-            (
-                group.accepted_at.is_none(),
-                group.cause.kind,
-                !group.cause.contrasts.is_empty(),
-                *rank,
-            )
+            (group.accepted.is_none(), group.cause.kind, !group.cause.contrasts.is_empty(), *rank)
         });
         let is_narrow = self.guests.setup.has_narrow_causes;
         let mut distinct: Vec<TriagedInput> = Vec::new();
         for next in ranked {
             match distinct
                 .iter_mut()
-                .find(|it| next.group.accepted_at.is_none() && it.explains(&next, is_narrow))
+                .find(|it| next.group.accepted.is_none() && it.explains(&next, is_narrow))
             {
                 Some(TriagedInput { group, .. }) => {
                     group.example.number = group.example.number.min(next.group.example.number);

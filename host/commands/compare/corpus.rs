@@ -9,11 +9,13 @@ use anyhow::{Context as _, ensure};
 use tempfile::NamedTempFile;
 
 use super::create_parent;
-use super::paths::real_path;
+use super::paths::{files_below, real_path};
 use compute_base::node_files::{NodeFiles, read_up_to};
 use compute_base::private_file;
 use compute_compare::ComparedInput;
-use compute_search::{AgreementHistory, SearchReport};
+use compute_search::{AgreementHistory, INPUT_BYTES_MAX, SearchReport};
+
+pub const FINDINGS: &str = "findings";
 
 /// The name is hidden, so that the file is no input.
 const HISTORY: &str = ".history.json";
@@ -51,6 +53,15 @@ pub fn save_input(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     create().with_context(|| format!("cannot write `{}`", path.display()))
 }
 
+/// Copies the findings, which stay tests, and the history.
+pub fn copy_records(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let findings = from.join(FINDINGS);
+    for finding in if findings.exists() { files_below(&findings)? } else { Vec::new() } {
+        save_input(&to.join(FINDINGS).join(&finding.file.below), &finding.read(INPUT_BYTES_MAX)?)?;
+    }
+    add_history(to, &read_history(from)?)
+}
+
 pub fn read_history(corpus: &Path) -> anyhow::Result<AgreementHistory> {
     let path = corpus.join(HISTORY);
     let history = match read_up_to(&path, HISTORY_BYTES_MAX) {
@@ -65,10 +76,15 @@ pub fn read_history(corpus: &Path) -> anyhow::Result<AgreementHistory> {
     })
 }
 
-pub fn save_history(corpus: &Path, history: &AgreementHistory) -> anyhow::Result<()> {
+/// Reads the file again, because another search may have added to it.
+pub fn add_history(corpus: &Path, more: &AgreementHistory) -> anyhow::Result<()> {
+    let mut history = read_history(corpus)?;
+    if !history.add(more) {
+        return Ok(());
+    }
     let path = corpus.join(HISTORY);
     let replace = || -> io::Result<()> {
-        let file = temporary_beside(&path, &serde_json::to_vec_pretty(history)?)?;
+        let file = temporary_beside(&path, &serde_json::to_vec_pretty(&history)?)?;
         file.as_file().sync_all()?;
         Ok(file.persist(&path).map(drop)?)
     };

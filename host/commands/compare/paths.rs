@@ -14,7 +14,7 @@ use compute_base::node_files::NodeFiles;
 use compute_compare::ComparedInput;
 use compute_files::Spool;
 use compute_files::earlier_results::skip_results;
-use compute_files::inputs::{InputFile, InputFilter, InputList, NoInputs, WantedFiles};
+use compute_files::inputs::{InputFile, InputFilter, NoInputs, WantedFiles};
 use compute_files::left_out::LeftOutGroup;
 use compute_files::result_names::result_names;
 use compute_jobs::job::Workload;
@@ -124,7 +124,13 @@ pub fn real_path(input: &ComparedInput) -> Option<&PathBuf> {
 pub fn files_below(directory: &Path) -> anyhow::Result<Vec<ComparedInput>> {
     let files = match InputFilter::default().search(&[directory.to_owned()], WantedFiles::All) {
         Err(error) if error.is::<NoInputs>() => Vec::new(),
-        list => list.inspect(InputList::print_notes)?.files,
+        list => {
+            let mut list = list?;
+            // Both `.gitkeep` and the history belong here, and `--hidden` does not apply.
+            list.left_out.hidden.retain(|path| Path::new(path).is_dir());
+            list.print_notes();
+            list.files
+        }
     };
     let input = |file: InputFile| {
         let path = file.source.canonicalize();

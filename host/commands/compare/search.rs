@@ -9,7 +9,9 @@ use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use serde_json::Value;
 
-use super::corpus::{create_corpus, read_history, save_history, save_input, skip_own_files};
+use super::corpus::{
+    FINDINGS, add_history, copy_records, create_corpus, read_history, save_input, skip_own_files,
+};
 use super::paths::{files_below, real_path};
 use crate::ExitStatus;
 use compute_base::quantity::{count, counts, duration, sizes};
@@ -18,11 +20,7 @@ use compute_compare::{
 };
 use compute_interface::figures::counted;
 use compute_interface::terminal::on_interrupt;
-use compute_search::{
-    AgreementHistory, INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchOptions, SearchReport,
-};
-
-const FINDINGS: &str = "findings";
+use compute_search::{INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchOptions, SearchReport};
 
 const REPEAT_TIME: Duration = Duration::from_millis(200);
 
@@ -126,7 +124,7 @@ impl SearchArgs {
             let coverage = self.coverage.then(measure).transpose()?;
             return Ok(SearchResults { coverage, shows_coverage: true, ..Default::default() });
         };
-        let history = self.corpus_with_history().map(read_history).transpose()?.unwrap_or_default();
+        let history = self.corpus.as_deref().map(read_history).transpose()?.unwrap_or_default();
         let search = InputSearch::compile(comparison, accepts)?;
         on_interrupt(end_search)?;
         let options = SearchOptions {
@@ -145,12 +143,7 @@ impl SearchArgs {
         };
         let (mut report, coverage) = search.run(comparison, &options)?;
         Ok(SearchResults {
-            errors: self
-                .save(&report, &history)
-                .err()
-                .into_iter()
-                .chain(report.failure.take())
-                .collect(),
+            errors: self.save(&report).err().into_iter().chain(report.failure.take()).collect(),
             shows_coverage: self.coverage,
             coverage: Some(coverage),
             minimized: self.minimize.as_ref().map(|directory| match &report.minimal {
@@ -167,13 +160,8 @@ impl SearchArgs {
         })
     }
 
-    /// A search without `--accept` leaves the history as it is.
-    fn corpus_with_history(&self) -> Option<&Path> {
-        self.corpus.as_deref().filter(|_| !self.accept.is_empty())
-    }
-
     /// Tries each file, and returns the first error.
-    fn save(&self, report: &SearchReport, former: &AgreementHistory) -> anyhow::Result<()> {
+    fn save(&self, report: &SearchReport) -> anyhow::Result<()> {
         let mut result = Ok(());
         for finding in &report.findings {
             result = result.and(save_input(&finding.path, &finding.bytes));
@@ -186,9 +174,11 @@ impl SearchArgs {
             let path = directory.join(report.file_name(&input.bytes));
             result = result.and(save_input(&path, &input.bytes));
         }
-        let history = report.history.as_ref().filter(|history| *history != former);
-        if let Some((corpus, history)) = self.corpus_with_history().zip(history) {
-            result = result.and(save_history(corpus, history));
+        if let Some(corpus) = &self.corpus {
+            result = result.and(add_history(corpus, &report.history));
+            if let Some(directory) = self.minimize.as_ref().filter(|_| report.minimal.is_some()) {
+                result = result.and(copy_records(corpus, directory));
+            }
         }
         result
     }

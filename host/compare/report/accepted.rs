@@ -1,6 +1,7 @@
 //! `--accept`: findings that the user has reviewed fail nothing while their results stay the same.
 
 use std::collections::HashSet;
+use std::path::Path;
 
 use compute_layout::Verdict;
 use serde::Serialize;
@@ -9,6 +10,10 @@ use super::{ComparisonReport, ReportOptions};
 use crate::comparison::{Comparison, TrialRecord};
 use crate::finding_name::{RecordedResults, content_digits};
 use crate::result::RunClass;
+use crate::symptom::SHRUNK_BYTES_MAX;
+
+/// Limit on the user's inputs for which a warning says how to accept them.
+const HINTS_MAX: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -53,6 +58,25 @@ impl Comparison<'_> {
                 (input.verdict, input.acceptance) = (Verdict::Agree, Some(Acceptance::Accepted));
             }
         }
+        let failing = (0..first).filter(|index| {
+            let is_refused = matches!(report.inputs[*index].verdict, Verdict::Disagree(_));
+            is_refused && records[*index].trial.hidden == self.hidden()
+        });
+        for index in Vec::from_iter(failing.take(HINTS_MAX)) {
+            let Ok(content) = self.inputs[index].read(SHRUNK_BYTES_MAX) else { continue };
+            report.warnings.push(format!(
+                "if the results for `{}` are right, copy it to the directory of --accept as `{}`",
+                report.inputs[index].input,
+                self.accepted_name(&records[index], &content, &marks[index])
+            ));
+        }
+    }
+
+    fn accepted_name(&self, record: &TrialRecord, content: &[u8], marks: &str) -> String {
+        let kind = if traps(record) { "trap" } else { "difference" };
+        let name = format!("{kind}-{}-{marks}", content_digits(content));
+        let extension = self.inputs[record.trial.input].file.source.extension();
+        Path::new(&name).with_extension(extension.unwrap_or_default()).display().to_string()
     }
 
     /// Also returns the end of a warning about the file.
@@ -63,15 +87,8 @@ impl Comparison<'_> {
         marks: &str,
     ) -> (Acceptance, Option<String>) {
         let input = &self.inputs[record.trial.input];
-        let traps = record.sides.iter().flatten().any(|side| side.class == RunClass::Trapped);
-        let name = || {
-            let kind = if traps { "trap" } else { "difference" };
-            let name = format!("{kind}-{}-{marks}", content_digits(content));
-            let extension = input.file.source.extension().unwrap_or_default();
-            std::path::Path::new(&name).with_extension(extension).display().to_string()
-        };
         match RecordedResults::of(input, content) {
-            RecordedResults::Costly if record.judgement.mismatches.is_empty() && !traps => {
+            RecordedResults::Costly if record.judgement.mismatches.is_empty() && !traps(record) => {
                 (Acceptance::Accepted, None)
             }
             _ if self.symptoms(record).is_empty() => (
@@ -86,9 +103,14 @@ impl Comparison<'_> {
                         "is not accepted, because its name does not record its content and results"
                     }
                 };
-                let warning = format!("{why}; if its results are right, rename it to `{}`", name());
+                let name = self.accepted_name(record, content, marks);
+                let warning = format!("{why}; if its results are right, rename it to `{name}`");
                 (Acceptance::Changed, Some(warning))
             }
         }
     }
+}
+
+fn traps(record: &TrialRecord) -> bool {
+    record.sides.iter().flatten().any(|side| side.class == RunClass::Trapped)
 }

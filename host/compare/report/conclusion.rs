@@ -171,18 +171,20 @@ impl Comparison<'_> {
         options: &ReportOptions,
     ) -> Vec<String> {
         let mut remarks = Vec::new();
-        if let Some(search) = options.search {
+        if let Some(search) = options.search.filter(|search| search.compared > 0) {
             let sought = if self.guests.len() > 1 { "difference" } else { "trap" };
             let other = if report.counts.accepted > 0 { "other " } else { "" };
             remarks.push(format!("no {other}{sought} in {}", counted(search.compared, "input")));
         }
         let obsolete =
             report.inputs.iter().filter(|it| it.acceptance == Some(Acceptance::Obsolete));
+        // The user's inputs and new findings can be copies of these.
+        let files = options.split(&report.inputs).1.iter().take(options.accepted.len());
         // The other rules of selection are the user's, or have a gap of their own.
         let unseen = [LeftOutReason::Hidden, LeftOutReason::OtherExtension];
         let left_out = options.left_out.iter().filter(|group| unseen.contains(&group.code));
         for (count, noun, state) in [
-            (report.counts.accepted, "finding", "accepted"),
+            (files.filter(|it| it.is_accepted()).count() as u64, "finding", "accepted"),
             (options.search.map_or(0, |it| it.excused), "input", "with an accepted cause"),
             (obsolete.count() as u64, "accepted file", "without a difference"),
             (left_out.map(|group| group.paths.len() as u64).sum(), "path", "left out"),

@@ -22,6 +22,13 @@ fn with_accepted(words: &[(&[u8; 4], &str)]) -> Workplace {
     here
 }
 
+/// Saves an input as a search would, and returns its path.
+fn add_to_corpus(here: &Workplace, text: &str) -> String {
+    let path = format!("corpus/{}.txt", &Digest::of(text.as_bytes()).to_string()[..12]);
+    here.file(&path, text);
+    path
+}
+
 #[test]
 fn five_days_of_a_project_with_a_kept_corpus() {
     let here = workplace();
@@ -93,7 +100,7 @@ fn one_branch(changed: &[&[u8; 4]], other: &str) -> String {
 }
 
 #[test]
-fn a_file_that_has_agreed_since_a_review_is_not_excused() {
+fn a_file_that_has_agreed_beside_a_finding_is_not_excused() {
     let here = workplace();
     let change = |changed: &[_], other| guest(&here, "new", "text", &one_branch(changed, other));
     let found = || findings(&here, &report(&here, JOB));
@@ -112,6 +119,16 @@ fn a_file_that_has_agreed_since_a_review_is_not_excused() {
     accept("new!");
     passes();
 
+    // Another branch, without the change, uses the same corpus.
+    change(&[], "");
+    let file = add_to_corpus(&here, "a new! input of an earlier search");
+    assert_eq!(report(&here, JOB)["verdict"], "agree");
+    change(&[b"new!"], "");
+    let excused = &report(&here, &format!("{JOB} --minimize small"))["search"];
+    assert_eq!(excused["represented_files"], json!([file]));
+    fs::remove_dir_all(here.path("corpus")).unwrap();
+    fs::rename(here.path("small"), here.path("corpus")).unwrap();
+
     // Neither a repeat nor the review of another change hides the regression.
     change(&[b"new!", b"bug?"], FAIL);
     assert!(found().iter().any(|finding| finding.contains("more")));
@@ -121,6 +138,8 @@ fn a_file_that_has_agreed_since_a_review_is_not_excused() {
     }
     change(&[b"new!"], FAIL);
     passes();
+    report(&here, &format!("{JOB} --minimize small"));
+    assert_eq!(names_in(&here, "small/findings"), names_in(&here, "corpus/findings"));
 
     change(&[b"new!", b"bug?"], FAIL);
     assert_eq!(report(&here, JOB)["verdict"], "disagree");
@@ -134,12 +153,24 @@ fn a_file_that_has_agreed_since_a_review_is_not_excused() {
 #[test]
 fn against_a_script_an_accepted_file_excuses_only_itself() {
     let here = with_accepted(&[(b"new!", SAY)]);
-    let text = "a new! input of an earlier search";
-    here.file(format!("corpus/{}.txt", &Digest::of(text.as_bytes()).to_string()[..12]), text);
+    add_to_corpus(&here, "a new! input of an earlier search");
     assert_eq!(report(&here, JOB)["verdict"], "agree");
     let job = JOB.replace("copy.wat", &as_script(&here, "copy"));
     let found = report(&here, &job);
     assert_eq!((&found["verdict"], &found["counts"]["accepted"]), (&json!("disagree"), &json!(1)));
+}
+
+#[test]
+fn the_report_names_the_copy_that_accepts_a_seed() {
+    let here = with_accepted(&[(b"new!", SAY)]);
+    here.file("known/.gitkeep", "");
+    here.file("in/mine.txt", "my new! input");
+    let warning = report(&here, JOB)["warnings"][0].take();
+    let [seed, name] = [1, 3].map(|at| warning.as_str().unwrap().split('`').nth(at).unwrap());
+    fs::copy(here.path(seed), here.path("known").join(name)).unwrap();
+    let ran = here.run(&format!("compare {JOB}"));
+    says(&ran, 0, &["2 findings accepted"]);
+    assert!(!ran.stderr.contains("--hidden"), "{ran:?}");
 }
 
 #[test]

@@ -53,7 +53,7 @@ fn ports_and_changes_of_data_are_called_so() {
     for (name, text) in [("copy", "this text"), ("data", "that text")] {
         guest(&here, name, text, COPY);
     }
-    says(&changes("data.wat"), 0, &["but data have"]);
+    says(&changes("data.wat"), 0, &["tables or strings have changed"]);
     let functions: String = (0..60).map(|it| format!("(func (drop (i32.const {it})))")).collect();
     let copy = std::fs::read_to_string(here.path("copy.wat")).unwrap();
     here.file("port.wat", copy.replace("(func $span", &format!("{functions} (func $span")));
