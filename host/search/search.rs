@@ -17,7 +17,7 @@ use crate::campaign::{SearchCampaign, SeedOrigin};
 use crate::cause::FindingKind;
 use crate::code_map::CodeMap;
 use crate::compiler::compile;
-use crate::corpus::{KeptInput, SearchCorpus};
+use crate::corpus::SearchCorpus;
 use crate::coverage::SearchCoverage;
 use crate::history::AgreementHistory;
 use crate::messages::{
@@ -237,8 +237,10 @@ fn contents(files: &[&ComparedInput]) -> std::io::Result<Vec<Vec<u8>>> {
     files.iter().map(|file| file.read(INPUT_BYTES_MAX)).collect()
 }
 
+/// A stopped mutation is left to its finding, because no cause would excuse it as a file.
 fn minimal(corpus: &SearchCorpus<'_>, stopped: Vec<Vec<u8>>) -> Vec<NumberedInput> {
-    let mut inputs = corpus.shortest_first(KeptInput::is_needed);
+    let mut inputs =
+        corpus.shortest_first(|it| it.is_needed() && (!it.is_stopped() || it.input.number == 0));
     for bytes in stopped {
         if inputs.iter().all(|input| input.bytes != bytes) {
             inputs.push(NumberedInput { number: 0, bytes });

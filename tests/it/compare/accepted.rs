@@ -185,7 +185,9 @@ fn accepted_findings_alone_are_no_complete_comparison() {
 fn traps_and_endless_loops_can_be_accepted() {
     let here = with_accepted(&[(b"oops", "unreachable"), (b"spin", ENDLESS)]);
     assert_eq!(names_in(&here, "known").len(), 2);
-    says(&here.run(&format!("compare {JOB}")), 0, &["2 findings accepted"]);
+    says(&here.run(&format!("compare {JOB} --minimize small")), 0, &["2 findings accepted"]);
+    let job = JOB.replace("--corpus corpus", "--corpus small");
+    says(&here.run(&format!("compare {job}")), 0, &["2 findings accepted"]);
 }
 
 #[test]
