@@ -85,7 +85,7 @@ pub enum SliceCommand {
     Compare(Deferred<Box<CompareArgs>>),
     /// Find the first difference between two runs
     #[command(after_help = DIFF_EXAMPLES)]
-    Diff(Deferred<DiffArgs>),
+    Diff(Deferred<Box<DiffArgs>>),
     /// Check the config, the stored modules and every engine, and print a fingerprint to compare
     /// with other machines
     #[command(after_help = DOCTOR_EXAMPLES)]
