@@ -218,7 +218,7 @@ fn remove(courier: &Courier, id: IdPrefix) -> anyhow::Result<ReceiptId> {
         MatchedItem::Received(carrier, ..) => {
             courier.quotas.drop_received(&courier.store, &carrier, &id)?
         }
-        MatchedItem::Receipt(receipt) => courier.withdraw(&receipt)?,
+        MatchedItem::Receipt(receipt) => courier.abandon(&receipt)?,
         MatchedItem::Acknowledged(_) => {}
     }
     Ok(id)

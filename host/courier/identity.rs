@@ -214,7 +214,7 @@ impl Courier {
     }
 
     /// Drops a receipt. Its bundle may have arrived, so the version before it is no repeat now.
-    pub(crate) fn withdraw(&self, receipt: &Receipt) -> Result<(), CourierStoreError> {
+    pub(crate) fn abandon(&self, receipt: &Receipt) -> Result<(), CourierStoreError> {
         if let (Some(version), Some(key)) =
             (receipt.version, self.key_for(receipt).or(receipt.key()))
         {

@@ -153,7 +153,8 @@ impl TenantEvidence {
     }
 
     /// Returns a result's directory for each owner whose expulsion withdraws it; that of an evicted
-    /// one may not exist yet. A sale has no output, so it withdraws any result of its slice.
+    /// result may not exist yet. The ledger has no digest of a sold output, so a sale matches by
+    /// its slice id.
     fn directories_of(&self, result: RecordedResult<'_>) -> Result<Vec<PathBuf>, StorageError> {
         let (name, mut directories) = (result.directory_name(), Vec::new());
         for of_token in &self.0 {

@@ -48,8 +48,8 @@ impl StoredResults {
         store.check().map(|()| count)
     }
 
-    /// Does the same afterwards for the results of one of these owners whose proofs are evicted,
-    /// and for those that it has confirmed. Reads the whole ledger.
+    /// Withdraws the evicted results that `owner` has computed or confirmed. Call it after
+    /// [`Self::withdraw`]. Reads the whole ledger.
     pub fn withdraw_evicted(
         &self,
         owner: &OwnerName,

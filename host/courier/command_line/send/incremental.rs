@@ -70,11 +70,14 @@ impl SendSession<'_> {
         is_interrupted: &AtomicBool,
         tally: &mut ScanTally,
     ) -> anyhow::Result<()> {
-        let (node, patterns, nodes) = (self.node, self.patterns, self.nodes);
+        let node = self.node;
+        let patterns = self.patterns;
+        let nodes = self.nodes;
         let name = source.name.as_ref().context("it has no name")?;
         let root = &source.path.canonicalize()?;
         let BegunFolder { mark, catalog, sent } = self.begin_folder(name, root)?;
-        let (bytes_max, deletes) = ((node.settings)()?.bundle_bytes_max, self.arguments.delete);
+        let bytes_max = (node.settings)()?.bundle_bytes_max;
+        let deletes = self.arguments.delete;
         let submit = &mut |increment, span| {
             let file = SentFile { increment: Some(span), ..SentFile::default() };
             let bundle = Box::new(tokio::fs::File::from_std(increment));
