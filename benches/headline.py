@@ -46,7 +46,7 @@ def machine() -> str:
 
 def line(row: Row) -> str:
     def figure(value: float) -> str:
-        return f"{value:,.{0 if value >= 100 else 1 if value >= 10 else 2}f} {row.unit}"
+        return f"{value:,.{0 if value >= 100 or isinstance(value, int) else 1 if value >= 10 else 2}f} {row.unit}"
 
     ours, ratio, aims = figure(row.ours), f"{row.ratio:.2f}", []
     if row.ours_max is not None:

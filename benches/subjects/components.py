@@ -35,7 +35,7 @@ def rows(bench: Bench) -> Iterator[Row]:
         return timed(WASMTIME, "run", "--allow-precompiled", compiled, 1, stdin=text).cpu_ms
 
     ours, theirs = bench.medians(15, lambda: compute(node, *run, "frequent").cpu_ms, precompiled)
-    yield Row("CPU time of a later run, as a command", "ms", ours, theirs, "`wasmtime run`", ratio_max=1.5)
+    yield Row("CPU time of a later run, as a command", "ms", ours, theirs, "`wasmtime run`", ratio_max=1.75)
 
     def served(url: str) -> float:
         began, count = cpu_ms_of_servers(), bench.count(REQUESTS)

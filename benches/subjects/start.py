@@ -18,5 +18,5 @@ def rows(bench: Bench) -> Iterator[Row]:
         lambda: compute(node, "run", file).cpu_ms,
         lambda: timed("b3sum", file).cpu_ms,
     )
-    yield Row("one small slice", "ms", again, b3sum, "`b3sum`", ratio_max=3)
+    yield Row("one small slice", "ms", again, b3sum, "`b3sum`", ours_max=25)
     yield Row("the same, from the proof store", "ms", known, b3sum, "`b3sum`")
