@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use compute_compare::content_digits;
 use serde::{Deserialize, Serialize};
 
-use crate::messages::ChangedFile;
+use crate::messages::CorpusChange;
 
 /// For each accepted finding, the files that have agreed beside it. Both are content digits.
 #[derive(Default, Serialize, Deserialize)]
@@ -33,12 +33,16 @@ impl AgreementHistory {
     }
 
     /// Returns `None` for a file that each of the `accepted` findings may explain.
-    pub(crate) fn changed_file(&self, bytes: Vec<u8>, accepted: &[Vec<u8>]) -> Option<ChangedFile> {
+    pub(crate) fn changed_file(
+        &self,
+        bytes: Vec<u8>,
+        accepted: &[Vec<u8>],
+    ) -> Option<CorpusChange> {
         let file = content_digits(&bytes);
         let has_agreed_beside = |finding: &Vec<u8>| {
             self.0.get(&content_digits(finding)).is_some_and(|files| files.contains(&file))
         };
         let agreed_beside: Vec<_> = accepted.iter().map(has_agreed_beside).collect();
-        agreed_beside.contains(&true).then_some(ChangedFile { bytes, agreed_beside })
+        agreed_beside.contains(&true).then_some(CorpusChange { bytes, agreed_beside })
     }
 }

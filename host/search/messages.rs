@@ -59,12 +59,12 @@ pub enum SearchWork {
 pub struct TriageInputs {
     pub accepted: Vec<Vec<u8>>,
     pub suspects: Vec<SuspectGroup>,
-    pub changed: Vec<ChangedFile>,
+    pub changed: Vec<CorpusChange>,
 }
 
 /// A suspect file of the corpus that has agreed in an earlier search.
 #[derive(Serialize, Deserialize)]
-pub struct ChangedFile {
+pub struct CorpusChange {
     pub bytes: Vec<u8>,
     /// For each accepted finding, whether that finding has differed in such a search.
     pub agreed_beside: Vec<bool>,

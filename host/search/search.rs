@@ -21,7 +21,7 @@ use crate::corpus::SearchCorpus;
 use crate::coverage::SearchCoverage;
 use crate::history::AgreementHistory;
 use crate::messages::{
-    ChangedFile, INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, TriageInputs,
+    CorpusChange, INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, TriageInputs,
     WorkerSetup,
 };
 use crate::pool::{SearchPool, SearchedGuests};
@@ -195,7 +195,7 @@ impl InputSearch {
         &self,
         campaign: &mut SearchCampaign<'_>,
         accepted: &'a [Vec<u8>],
-        changed: Vec<ChangedFile>,
+        changed: Vec<CorpusChange>,
         is_interrupted: &dyn Fn() -> bool,
     ) -> Vec<&'a [u8]> {
         let suspects = std::mem::take(&mut campaign.corpus.suspects).into_values();

@@ -5,7 +5,7 @@ use compute_compare::{BatchTest, ShrinkBudget, shrink};
 
 use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::guests::ProbedGuests;
-use crate::messages::{ChangedFile, MutationCount, NumberedInput, SuspectGroup, TriageInputs};
+use crate::messages::{CorpusChange, MutationCount, NumberedInput, SuspectGroup, TriageInputs};
 use crate::trial::ProbedTrial;
 
 /// The budget for shrinking all inputs: about half a minute.
@@ -67,7 +67,7 @@ impl SuspectTriage<'_, '_> {
     }
 
     /// The file is not shrunk, because it could become the accepted finding with its cause.
-    fn add_changed(&mut self, file: ChangedFile, findings: &mut Vec<TriagedInput>) {
+    fn add_changed(&mut self, file: CorpusChange, findings: &mut Vec<TriagedInput>) {
         let Some(next) = self.examined(NumberedInput { number: 0, bytes: file.bytes }) else {
             return;
         };
