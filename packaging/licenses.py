@@ -62,8 +62,8 @@ the changes to them, and the sources of the workloads. Its workloads/lib/ffmpeg/
 to link another FFmpeg. If you got no archive, ask whoever gave you this copy: the licence obliges
 them to provide the sources. FFmpeg's unchanged sources are also here:
 
-    https://ffmpeg.org/releases/ffmpeg-7.1.5.tar.xz
-    SHA-256 de668509caf9e35e3cd162473441fdb29538c6d96ed080292b3cf9e6fc5d558f
+    https://ffmpeg.org/releases/ffmpeg-7.1.6.tar.xz
+    SHA-256 d1406dea139dba8b99409d78222272fe25fe30cc5dad7e11c70874f45e4ed17f
 
 This software is based in part on the work of the Independent JPEG Group.
 

@@ -4,9 +4,13 @@ The scripts in `lib/codecs-sys` pin the digests of their archives, but ask Debia
 version. So each script gets its pinned archives before it asks.
 """
 
+import argparse
 import hashlib
+import os
 import re
 import shutil
+import subprocess
+import tempfile
 from collections.abc import Mapping
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +20,7 @@ from toolchains import Failed, Unavailable, fetched, run
 
 # The source archive of a release has the archives here.
 ENCLOSED = Path(__file__).resolve().parent / "archives"
+SCRIPTS = Path(__file__).resolve().parent / "lib/codecs-sys"
 
 
 def snapshot_of(archive: str) -> str:
@@ -23,8 +28,13 @@ def snapshot_of(archive: str) -> str:
     return f"https://snapshot.debian.org/archive/{archive}/20261226T000000Z"
 
 
-# The first has only current versions.
-MIRRORS = ["http://deb.debian.org/debian", snapshot_of("debian")]
+# The first two have only current versions.
+POOLS = [
+    "http://deb.debian.org/debian/pool",
+    "http://deb.debian.org/debian-security/pool/updates",
+    f"{snapshot_of('debian')}/pool",
+    f"{snapshot_of('debian-security')}/pool/updates",
+]
 
 
 @dataclass(frozen=True)
@@ -48,8 +58,8 @@ class Archive:
         directory.mkdir()
         initial = self.package[: 4 if self.package.startswith("lib") else 1]
         errors = []
-        for mirror in MIRRORS:
-            url = f"{mirror}/pool/main/{initial}/{self.package}/{quote(self.name)}"
+        for pool in POOLS:
+            url = f"{pool}/main/{initial}/{self.package}/{quote(self.name)}"
             # Unlike urllib, this obeys apt's settings for proxies.
             helper = ["/usr/lib/apt/apt-helper", "-o", "APT::Sandbox::User=", "download-file"]
             try:
@@ -86,10 +96,26 @@ def fetch(script: Path, directory: Path, env: Mapping[str, str]) -> None:
 
 def all_archives() -> list[Archive]:
     """Returns the archives of all C libraries."""
-    scripts = sorted((ENCLOSED.parent / "lib/codecs-sys").glob("*.sh"))
+    scripts = sorted(SCRIPTS.glob("*.sh"))
     return [*(archive for script in scripts if script.with_suffix("").is_dir() for archive in pinned_by(script)), SIMDE]
 
 
+def replaced(archives: list[Archive], env: Mapping[str, str]) -> list[Archive]:
+    """Returns the sources and patches that Debian's current packages lack, often for a security fix."""
+    sources = [archive for archive in archives if archive != SIMDE]
+    script = SCRIPTS / "debian.sh"
+    command = ["sh", "-ec", '. "$0"; debian source --print-uris "$@"', str(script), *{it.package for it in sources}]
+    with tempfile.TemporaryDirectory() as lists:
+        current = subprocess.run(command, cwd=lists, env=env, stdout=subprocess.PIPE, text=True, check=True).stdout
+    return [archive for archive in sources if archive.sha256 not in current]
+
+
 if __name__ == "__main__":
-    for archive in all_archives():
-        print(archive.path())
+    parser = argparse.ArgumentParser(description="Prints the path of each pinned archive.")
+    parser.add_argument("--newer", action="store_true", help="name those that Debian has replaced instead")
+    if parser.parse_args().newer:
+        for archive in replaced(all_archives(), os.environ):
+            print(f"Debian has replaced {archive.name}: update its pin in workloads/lib/codecs-sys")
+    else:
+        for archive in all_archives():
+            print(archive.path())

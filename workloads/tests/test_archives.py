@@ -31,6 +31,7 @@ PATCH = "--- a/encoder.c\n+++ b/encoder.c\n@@ -1 +1 @@\n-overflow\n+fixed\n"
 APT_GET = """#!/bin/sh
 for package; do :; done
 case "$*" in
+*--print-uris*) echo "'newer' ${package}_99.orig.tar.xz 6 SHA256:${CURRENT_SHA256:-0}" ;;
 *" source "*) echo newer >"${package}_99.orig.tar.xz" ;;
 *" download "*) cp "$NEWER_SIMDE" "${package}_99_all.deb" ;;
 esac
@@ -53,8 +54,8 @@ class UpdatedDebian(unittest.TestCase):
         apt_get.chmod(0o755)
         self.env = {"PATH": f"{apt_get.parent}:{os.environ['PATH']}", "NEWER_SIMDE": str(self.deb("newer"))}
         simde = self.publish("s/simde", archives.SIMDE, self.deb("pinned"))
-        mirrors = [f"copy:{self.root / name}" for name in ("current", "snapshot")]
-        self.enterContext(patch.multiple(archives, MIRRORS=mirrors, ENCLOSED=self.root / "enclosed", SIMDE=simde))
+        pools = [f"copy:{self.root / name}/pool" for name in ("current", "snapshot")]
+        self.enterContext(patch.multiple(archives, POOLS=pools, ENCLOSED=self.root / "enclosed", SIMDE=simde))
         self.enterContext(patch.object(toolchains, "CACHE", self.root / "cache"))
 
     def write(self, name: str, text: str) -> Path:
@@ -106,6 +107,10 @@ class UpdatedDebian(unittest.TestCase):
                 if needs_simde:
                     self.assertEqual((unpacked / "simde/header").read_text(), "pinned")
                     self.assertEqual(next(unpacked.glob("*/encoder.c")).read_text(), "fixed\n")
+
+    def test_replaced_sources_are_named(self) -> None:
+        current, *others, _simde = pinned = archives.all_archives()
+        self.assertEqual(archives.replaced(pinned, self.env | {"CURRENT_SHA256": current.sha256}), others)
 
     def test_a_release_has_the_sources(self) -> None:
         script = self.script("ffmpeg", "f/ffmpeg")

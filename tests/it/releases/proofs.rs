@@ -153,14 +153,14 @@ fn proofs_of_f98a293d_are_verified() {
     verify("clip.webm", &["clip.mp4", "--parts", "1"]);
 }
 
-/// When `audio` or `mux` changes, add that of the release to `tests/releases/b7dcbe88`.
 /// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
 #[test]
 fn proofs_of_b7dcbe88_are_verified() {
     let here = unpack("b7dcbe88-proofs", Workplace::sharing_code());
     add_released_module(&here, "f98a293d", "image");
-    add_released_module(&here, "b7dcbe88", "language");
-    add_released_module(&here, "b7dcbe88", "video");
+    for module in ["audio", "language", "mux", "video"] {
+        add_released_module(&here, "b7dcbe88", module);
+    }
     for (line, argument) in [
         (
             "reduced/table.csv.proof table.csv --module word-count-rust.wasm --module sort-lines-c.wasm",

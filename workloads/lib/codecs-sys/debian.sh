@@ -6,6 +6,8 @@ debian() {
 
 mkdir -p apt/lists/partial apt/cache/archives/partial
 for kind in deb deb-src; do
-    echo "$kind [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian trixie main"
+    for suite in "debian trixie" "debian-security trixie-security"; do
+        echo "$kind [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/$suite main"
+    done
 done >apt/sources.list
 debian update

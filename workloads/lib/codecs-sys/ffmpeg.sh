@@ -6,14 +6,14 @@
 #     ffmpeg.sh build     creates `include` and `lib`; ZIG is the compiler
 set -eu
 here=$(dirname "$(realpath "$0")")
-version=7.1.5
+version=7.1.6
 
 if [ "$1" = fetch ]; then
     # shellcheck source=debian.sh
     . "$here/debian.sh"
     debian source --download-only --tar-only ffmpeg
     sha256sum --check --quiet <<END
-de668509caf9e35e3cd162473441fdb29538c6d96ed080292b3cf9e6fc5d558f  ffmpeg_$version.orig.tar.xz
+d1406dea139dba8b99409d78222272fe25fe30cc5dad7e11c70874f45e4ed17f  ffmpeg_$version.orig.tar.xz
 END
     tar -xf "ffmpeg_$version.orig.tar.xz"
     rm -rf apt ./*.tar.xz*
