@@ -30,13 +30,14 @@ impl TreeFilter {
     }
 
     /// Returns the filter for the `root` of a run. An excluded input must not reach the guest
-    /// through a root that contains the inputs. In another root, such as a library, a match is a
+    /// through a root that overlaps the inputs. In another root, such as a library, a match is a
     /// coincidence.
     #[must_use]
     pub fn for_root(self, root: &Path, inputs: &[PathBuf]) -> Self {
         let root = root.canonicalize().unwrap_or_default();
         let mut real = inputs.iter().filter_map(|input| input.canonicalize().ok());
-        let is_apart = !inputs.is_empty() && !real.any(|input| input.starts_with(&root));
+        let overlaps = |input: PathBuf| input.starts_with(&root) || root.starts_with(&input);
+        let is_apart = !inputs.is_empty() && !real.any(overlaps);
         Self { excludes_only_unreadable: is_apart, ..self }
     }
 

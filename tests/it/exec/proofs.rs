@@ -128,6 +128,18 @@ fn exclusions_leave_a_root_without_the_inputs_whole() {
 }
 
 #[test]
+fn an_excluded_input_is_not_in_a_root_below_the_inputs() {
+    let here = project();
+    here.file("tool.wat", tool("copy; cat secret"));
+    here.file("in/a", "public");
+    here.file("in/library/secret", "private");
+    assert_eq!(
+        here.run("run tool.wat in --root in/library --exclude secret --out -").stdout,
+        "public"
+    );
+}
+
+#[test]
 fn results_and_exclusions_do_not_change_a_root() {
     for out in ["results", "build/results", "."] {
         let here = project();
