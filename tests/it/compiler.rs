@@ -212,15 +212,16 @@ fn a_compiler_beyond_its_time_or_memory_is_stopped() {
     let (status, answer) = compile(&wasm, &gate, CPU_SECONDS, "100000");
     assert!(!status.success() && !tags(&answer).contains(&CODE), "out of memory: {status}");
 
-    // Nested loops cost the compiler the square of their depth.
+    // Nested loops cost the compiler the square of their depth. A fast core compiles 5,000 in less
+    // than a second.
     let any = LIMITS
         .iter()
         .fold(GateLimits::NONE, |limits, limit| limits.with(limit.name, u64::MAX / 1_000_000));
     let deep = format!(
         "(module (memory (export \"memory\") 1) (func (export \"run\") (result i32) i32.const 0)
            (func (param i32) {} {}))",
-        "loop local.get 0 br_if 0 ".repeat(5_000),
-        "end ".repeat(5_000)
+        "loop local.get 0 br_if 0 ".repeat(25_000),
+        "end ".repeat(25_000)
     );
     let (status, answer) = compile(&wat::parse_str(deep).unwrap(), &any, "1", MEMORY_BYTES);
     assert_eq!(status.signal(), Some(libc::SIGXCPU), "out of time: {status}");
