@@ -31,13 +31,14 @@ impl TreeFilter {
 
     /// Returns the filter for the `root` of a run. An excluded input must not reach the guest
     /// through a root that overlaps the inputs. In another root, such as a library, a match is a
-    /// coincidence.
+    /// coincidence. If all inputs are pipes, the patterns can only mean the root.
     #[must_use]
     pub fn for_root(self, root: &Path, inputs: &[PathBuf]) -> Self {
         let root = root.canonicalize().unwrap_or_default();
-        let mut real = inputs.iter().filter_map(|input| input.canonicalize().ok());
-        let overlaps = |input: PathBuf| input.starts_with(&root) || root.starts_with(&input);
-        let is_apart = !inputs.is_empty() && !real.any(overlaps);
+        let real = inputs.iter().filter_map(|input| input.canonicalize().ok());
+        let on_disk = Vec::from_iter(real.filter(|input| input.is_file() || input.is_dir()));
+        let overlaps = |input: &PathBuf| input.starts_with(&root) || root.starts_with(input);
+        let is_apart = !on_disk.is_empty() && !on_disk.iter().any(overlaps);
         Self { excludes_only_unreadable: is_apart, ..self }
     }
 

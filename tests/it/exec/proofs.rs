@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
+use std::process::Stdio;
 
 use super::{exec, files_in, packs_in, tool};
 use crate::support::{Ran, Workplace};
@@ -137,6 +138,20 @@ fn an_excluded_input_is_not_in_a_root_below_the_inputs() {
         here.run("run tool.wat in --root in/library --exclude secret --out -").stdout,
         "public"
     );
+}
+
+#[test]
+fn exclusions_apply_to_the_root_if_the_input_is_a_pipe() {
+    let here = project();
+    here.file("tool.wat", tool("cat public; cat .env"));
+    here.file("project/public", "public");
+    here.file("project/.env", "private");
+    for input in ["-", "/dev/stdin"] {
+        let line = format!("run tool.wat {input} --root project --exclude .env --out -");
+        let mut command = here.command(line.split(' '));
+        command.stdin(Stdio::piped());
+        assert_eq!(Ran::of(command).stdout, "public");
+    }
 }
 
 #[test]
