@@ -44,6 +44,15 @@ fn a_command_that_adds_nothing_creates_no_node() {
 }
 
 #[test]
+fn an_unusable_tmpdir_is_named() {
+    let here = Workplace::new();
+    let mut command = here.command(["list"]);
+    command.env("TMPDIR", here.path("missing"));
+    let ran = Ran::of(command);
+    assert!(ran.code == 2 && ran.stderr.contains("set TMPDIR"), "{ran:?}");
+}
+
+#[test]
 fn git_ignores_a_new_node() {
     if !require("git") {
         return;

@@ -121,7 +121,11 @@ impl DataDir {
         let mut config = self.config()?;
         config.prices.file =
             std::path::absolute(self.path.join(config.prices.file)).map_err(failed)?;
-        let temporary = Arc::new(tempfile::tempdir().map_err(failed)?);
+        let temporary = tempfile::tempdir().map_err(|cause| {
+            let rule = "it has no node, and no temporary directory can take its place";
+            failed(io::Error::other(format!("{rule} ({cause}); set TMPDIR")))
+        })?;
+        let temporary = Arc::new(temporary);
         let path = temporary.path().join("node");
         Ok(Self { path, config: Arc::new(config.into()), _temporary: Some(temporary) })
     }
