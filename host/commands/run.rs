@@ -310,6 +310,7 @@ fn run_slices(
             slice.known_output = results.earlier_output(&slice.path.clone().into_path());
         }
     }
+    request.with_whole_log = request.with_output;
     if matches!(args.printer, OutputPrinter::Preview) && files.len() == 1 {
         request.preview_bytes = PREVIEW_BYTES_MAX;
     }
@@ -357,6 +358,7 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         with_warning: true,
         with_output: args.out.is_some() || args.printer.is_for_stdout(),
         preview_bytes: 0,
+        with_whole_log: false,
         with_compiling: true,
         with_raw_output: true,
         is_streamed: false,

@@ -110,6 +110,7 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
         policy: PolicyChoice::HERE,
         with_output: true,
         preview_bytes: 0,
+        with_whole_log: false,
         with_compiling: true,
         with_warning: false,
         with_raw_output: true,

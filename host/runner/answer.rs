@@ -56,6 +56,8 @@ pub struct RunResult {
     /// Whether this node has confirmed the result of a member by a run of its own.
     #[doc(hidden)]
     pub is_audited: bool,
+    /// Whether `log` is from the store, which has cut or evicted it.
+    pub(super) has_partial_log: bool,
     /// Digest of the job: of everything that decides the result.
     pub(super) job: Digest,
 }
@@ -169,6 +171,7 @@ impl RunResult {
             pay: Vec::new(),
             member_proof: None,
             is_audited: false,
+            has_partial_log: false,
             job: proof.job().digest(),
             proof,
         }
@@ -241,6 +244,7 @@ impl UnsignedResult {
             pay: Vec::new(),
             member_proof: None,
             is_audited: false,
+            has_partial_log: false,
             job: self.job,
         }
     }

@@ -7,7 +7,6 @@ mod events;
 mod unfinished;
 
 use std::io;
-use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -16,11 +15,9 @@ use compute_base::digest::Digest;
 pub use compute_interface::event_stream::Failure;
 use compute_interface::event_stream::{LongOperation, RawBytes};
 use compute_jobs::job::{
-    Asset, LimitsChoice, NotASliceId, PolicyChoice, RunOptions, RunRequest, SlicePart, Tenant,
-    Workload,
+    Asset, LimitsChoice, NotASliceId, PolicyChoice, RunOptions, SlicePart, Tenant, Workload,
 };
 use compute_jobs::modules::ModulesError;
-use compute_proof::Blob;
 use compute_sandbox::{Priority, WorldSettings};
 use futures_util::future::Either;
 use futures_util::{Stream, stream};
@@ -32,6 +29,7 @@ pub use self::ready::ReadySlice;
 use self::ready::slice_failure;
 pub use self::unfinished::UnfinishedSlices;
 use crate::defaults::{PolicyRefusal, RunDefaults};
+use crate::outputs::WantedParts;
 use crate::policy_warning::PolicyWarning;
 use crate::{CacheSource, RunAnswer, RunError, RunPart, RunProgress, StreamingRun, WorkloadRunner};
 
@@ -59,6 +57,9 @@ pub struct BatchRequest {
     /// Without `with_output`, the command still needs an output of at most this length.
     #[serde(default)]
     pub preview_bytes: u64,
+    /// Whether a guest runs again if the store lacks some of its log.
+    #[serde(default)]
+    pub with_whole_log: bool,
     /// Whether the command understands [`BatchEvent::Compiling`].
     #[serde(default)]
     pub with_compiling: bool,
@@ -276,8 +277,7 @@ pub struct Batch {
     pub unfinished: UnfinishedSlices,
     runner: WorkloadRunner,
     slices: Vec<ReadySlice>,
-    /// The lengths of the outputs that the command needs.
-    wanted_bytes: Range<u64>,
+    wanted: WantedParts,
     is_streamed: bool,
 }
 
@@ -316,17 +316,18 @@ impl Batch {
         };
         let warning = PolicyWarning::of_job(defaults, &node.tenant, &request.policy, &node.runner);
         let warning = warning.filter(|_| request.with_warning);
-        let wanted_bytes = if request.with_output {
+        let output_bytes = if request.with_output {
             0..u64::MAX
         } else {
             1..request.preview_bytes.saturating_add(1)
         };
+        let wanted = WantedParts { output_bytes, has_whole_log: request.with_whole_log };
         let is_streamed = request.is_streamed && request.files.len() == 1;
         let assets = &*node.stored_assets;
         let slices =
             request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;
         let (runner, unfinished) = (node.runner.clone(), UnfinishedSlices::default());
-        Ok(Self { warning, unfinished, runner, slices, wanted_bytes, is_streamed })
+        Ok(Self { warning, unfinished, runner, slices, wanted, is_streamed })
     }
 
     /// Returns the total bytes of all slices.
@@ -344,13 +345,12 @@ impl Batch {
     ) -> Result<Result<RunAnswer, RunError>, Failure> {
         let first = self.slices.into_iter().next();
         let slice = first.ok_or_else(|| Failure::new("malformed", &"the batch has no slice"))?;
-        Ok(run_slice(&self.runner, slice.request?, self.wanted_bytes, slice.known_output, progress)
-            .await)
+        Ok(self.runner.run_for(slice.request?, &self.wanted, slice.known_output, progress).await)
     }
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
     pub fn run(self) -> impl Stream<Item = BatchPart> {
-        let Self { unfinished, runner, mut slices, wanted_bytes, is_streamed, .. } = self;
+        let Self { unfinished, runner, mut slices, wanted, is_streamed, .. } = self;
         if is_streamed
             && let Some(ReadySlice { file, request: Ok(request), .. }) =
                 slices.pop_if(|slice| slice.request.is_ok())
@@ -361,32 +361,20 @@ impl Batch {
         let runs = slices.into_iter().enumerate().map(move |(index, slice)| {
             let ReadySlice { file, request, known_output } = slice;
             let (runner, unfinished) = (runner.clone(), unfinished.clone());
-            let wanted_bytes = wanted_bytes.clone();
+            let wanted = wanted.clone();
             async move {
                 let request = match request {
                     Ok(request) => request,
                     Err(failure) => return BatchPart::Ended(failure.into()),
                 };
                 let progress = unfinished.begin(index, file.clone());
-                let ran = run_slice(&runner, request, wanted_bytes, known_output, &progress).await;
+                let ran = runner.run_for(request, &wanted, known_output, &progress).await;
                 unfinished.end(index);
                 ended(ran, &file, &runner, &progress)
             }
         });
         Either::Right(in_order(runs, backlog))
     }
-}
-
-async fn run_slice(
-    runner: &WorkloadRunner,
-    request: RunRequest,
-    wanted_bytes: Range<u64>,
-    known_output: Option<Digest>,
-    progress: &RunProgress,
-) -> Result<RunAnswer, RunError> {
-    let is_wanted =
-        |output: &Blob| wanted_bytes.contains(&output.bytes) && known_output != Some(output.blake3);
-    runner.run_for_output_if(request, is_wanted, progress).await
 }
 
 /// Returns the parts of a run on the slice in `file`.

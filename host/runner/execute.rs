@@ -76,9 +76,14 @@ impl RunnerCore {
             (Some(result), _) => Some(RunAnswer { result, source: CacheSource::Memory }),
             (None, Some(store)) => match self.stored(tenant, id)? {
                 Some(ProofRecord { proof, member_proof, agreement }) => {
-                    let log = store.log(tenant, &proof)?;
-                    let result =
-                        RunResult { log, agreement, member_proof, ..RunResult::from_proof(proof) };
+                    let log = store.stored_log(tenant, &proof)?;
+                    let result = RunResult {
+                        log: log.bytes,
+                        has_partial_log: log.is_partial,
+                        agreement,
+                        member_proof,
+                        ..RunResult::from_proof(proof)
+                    };
                     Some(RunAnswer { result: Arc::new(result), source: CacheSource::Store })
                 }
                 None => None,

@@ -1,6 +1,7 @@
 //! Runs whose caller needs the output. The proof store has none, so the output of a known result
 //! comes from the [`OutputCache`], or else from another run.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use compute_base::blocking::blocking;
@@ -13,6 +14,14 @@ use super::{
     CacheSource, OutputCache, RunAnswer, RunError, RunProgress, RunResult, RunnerCore,
     WorkloadRunner,
 };
+
+/// The parts of a result that a caller needs beside the proof.
+#[derive(Clone)]
+pub(crate) struct WantedParts {
+    /// The lengths at which the output is needed.
+    pub output_bytes: Range<u64>,
+    pub has_whole_log: bool,
+}
 
 impl WorkloadRunner {
     /// Keeps the outputs that this node computes for its owner, while the disks have `reserve`
@@ -47,21 +56,27 @@ impl WorkloadRunner {
         known: Option<Digest>,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
-        self.run_for_output_if(request, |output| known != Some(output.blake3), progress).await
+        let wanted = WantedParts { output_bytes: 0..u64::MAX, has_whole_log: false };
+        self.run_for(request, &wanted, known, progress).await
     }
 
-    pub(crate) async fn run_for_output_if(
+    /// Runs a slice, and completes a known result. The caller has the output `known` already.
+    pub(crate) async fn run_for(
         &self,
         request: RunRequest,
-        is_wanted: impl FnOnce(&Blob) -> bool,
+        wanted: &WantedParts,
+        known: Option<Digest>,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
         let answer = self.run_watched(request.clone(), progress).await?;
-        let is_enough = answer.result.output.is_some() || !is_wanted(&answer.result.proof.output());
-        if is_enough {
-            Ok(answer)
-        } else {
+        let output = answer.result.proof.output();
+        let is_wanted = wanted.output_bytes.contains(&output.bytes) && known != Some(output.blake3);
+        if wanted.has_whole_log && answer.result.has_partial_log {
+            self.rerun(request, &answer.result, progress).await
+        } else if is_wanted && answer.result.output.is_none() {
             self.restore_output(request, &answer.result, progress).await
+        } else {
+            Ok(answer)
         }
     }
 
@@ -76,6 +91,16 @@ impl WorkloadRunner {
         if let Some(result) = self.with_kept_output(&request, paid).await {
             return Ok(RunAnswer { result: Arc::new(result), source: CacheSource::Store });
         }
+        self.rerun(request, paid, progress).await
+    }
+
+    /// Runs the guest of a paid result again.
+    async fn rerun(
+        &self,
+        request: RunRequest,
+        paid: &RunResult,
+        progress: &RunProgress,
+    ) -> Result<RunAnswer, RunError> {
         let mut again = request.clone().without_reuse();
         if self.market().is_some_and(|it| it.account_of(&request.options.tenant).is_some()) {
             // Members would earn for gas that the buyer does not pay again.

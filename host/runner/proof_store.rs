@@ -29,7 +29,7 @@ use compute_sandbox::SCRIPT_ASSET;
 use self::keys::{
     EARNINGS, FILE_NAME, LOG, NAME, name, numbered_key, proof_key, tenant_of, token_of,
 };
-use self::logs::LOGS_BYTES_MAX;
+use self::logs::{LOGS_BYTES_MAX, StoredLog};
 pub use self::note::{RunMark, RunNote};
 use self::recent::RecentProofs;
 pub(super) use self::record::{NewRecord, ProofRecord};
@@ -213,8 +213,16 @@ impl ProofStore {
 
     /// Returns the log of the run that a stored proof is about; an empty one if it was evicted.
     pub fn log(&self, tenant: &Tenant, proof: &SliceProof) -> Result<Vec<u8>, StorageError> {
+        Ok(self.stored_log(tenant, proof)?.bytes)
+    }
+
+    pub(crate) fn stored_log(
+        &self,
+        tenant: &Tenant,
+        proof: &SliceProof,
+    ) -> Result<StoredLog, StorageError> {
         let name = name(tenant, proof.slice_id());
-        Ok(self.database.read(|tree| table::detail(tree, &name, LOG))?.unwrap_or_default())
+        Ok(StoredLog::of(self.database.read(|tree| table::detail(tree, &name, LOG))?))
     }
 
     /// Returns the name of the file whose run has made the proof under `id`.

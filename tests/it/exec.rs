@@ -29,7 +29,7 @@ const HELPERS: &str = "
 
 /// Returns a program that performs steps such as `out hello; write a.txt text; exit 3`. It goes on
 /// after a step that fails.
-fn tool(steps: &str) -> String {
+pub fn tool(steps: &str) -> String {
     let (mut data, mut body, mut end) = (String::new(), String::new(), 1024);
     let mut text = |text: &str| {
         let escaped: String = text.bytes().map(|byte| format!("\\{byte:02x}")).collect();

@@ -15,7 +15,7 @@ pub const FILE_NAME: u8 = b'f';
 pub const NOTE: u8 = b'm';
 /// With a sequence number: the length of the guest's log.
 pub const LOG_LENGTH: u8 = b'l';
-/// With a sequence number: the guest's log.
+/// With a sequence number: the guest's log, or no bytes once that is evicted.
 pub const LOG: u8 = b't';
 /// With an owner of members: the earnings that releases without a ledger have recorded.
 pub const EARNINGS: u8 = b'e';

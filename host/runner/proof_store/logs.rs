@@ -16,15 +16,34 @@ const LOG_OF_SUCCESS_BYTES_MAX: usize = 4 << 10;
 /// Limit on all logs together. Above it, the tenant with the most bytes loses its oldest log.
 pub const LOGS_BYTES_MAX: u64 = 64 << 20;
 
+/// End of the line that replaces the beginning of a long log.
+const CUT_NOTE_END: &str = " bytes of this log, the node has kept the last)\n";
+
 /// Returns the part of a log that is stored: its end, where a program says why it fails.
 pub fn stored_part(outcome: Outcome, log: &[u8]) -> Cow<'_, [u8]> {
     let bytes_max = if outcome.is_done() { LOG_OF_SUCCESS_BYTES_MAX } else { LOG_BYTES_MAX };
     if log.len() <= bytes_max {
         return log.into();
     }
-    let note = format!("(of {} bytes of this log, the node has kept the last)\n", log.len());
+    let note = format!("(of {}{CUT_NOTE_END}", log.len());
     let end = &log[log.len() + note.len() - bytes_max..];
     [note.as_bytes(), end].concat().into()
+}
+
+pub(crate) struct StoredLog {
+    pub bytes: Vec<u8>,
+    /// Whether the log was cut or evicted.
+    pub is_partial: bool,
+}
+
+impl StoredLog {
+    /// A run without a log has no record, and the record of an evicted log is empty.
+    pub fn of(record: Option<Vec<u8>>) -> Self {
+        let Some(bytes) = record else { return Self { bytes: Vec::new(), is_partial: false } };
+        let first_line = bytes.split_inclusive(|byte| *byte == b'\n').next();
+        let is_partial = first_line.is_none_or(|line| line.ends_with(CUT_NOTE_END.as_bytes()));
+        Self { bytes, is_partial }
+    }
 }
 
 #[cfg(test)]

@@ -132,7 +132,7 @@ pub fn evict(records: &mut ProofChanges, proofs_max: u64, logs_bytes_max: u64) -
     }
     while let Some(sequence) = LOGS.next_victim(records, logs_bytes_max)? {
         records.remove(&numbered_key(LOG_LENGTH, sequence))?;
-        records.remove(&numbered_key(LOG, sequence))?;
+        records.insert(&numbered_key(LOG, sequence), &[])?;
     }
     Ok(())
 }

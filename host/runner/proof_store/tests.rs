@@ -233,6 +233,8 @@ fn a_log_is_stored_and_evicted_with_its_proof() {
     let totals = store.database.read(|tree| usage::LOGS.totals(tree)).unwrap();
     assert_eq!(totals, [(vec![], 25), (b"token".to_vec(), 1_000)]);
     assert_eq!(lengths(&store), [25, 0, 1_000]);
+    let is_partial = |at: usize| store.stored_log(&token, &proofs[at]).unwrap().is_partial;
+    assert_eq!([1, 2, 3].map(is_partial), [true, false, false]);
     insert(&store, &token, &proofs[3], b"");
     insert(&store, &token, &proofs[1], b"");
     assert_eq!(lengths(&store), [25, 0, 0], "the proof was evicted");

@@ -9,6 +9,7 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use super::outputs::writing_files;
 use super::{TEXT, workplace};
+use crate::exec::tool;
 use crate::support::fixtures::COPY;
 use crate::support::seller::new_bearer;
 use crate::support::{TestNode, Workplace};
@@ -90,6 +91,22 @@ fn an_output_in_place_counts_by_its_digest() {
         here.file(file, "an edit");
         assert!(here.run(&format!("run {job}")).stderr.contains("has not made"));
         assert_eq!(fs::read(here.path(file)).unwrap(), b"an edit");
+    }
+}
+
+/// Release 0.6.0 has run the guest again for each `--out`, and so printed its whole log.
+#[test]
+fn a_repeat_with_out_has_the_whole_log() {
+    for (lines, repeat) in [(10, "store"), (1_000, "run")] {
+        let here = workplace();
+        let log = String::from_iter((0..lines).map(|line| format!("warning-{line}\n")));
+        here.file("tool.wat", tool(&format!("copy; err {log}")));
+        for source in ["run", repeat, repeat] {
+            let ran = here.run("run tool.wat data.txt --out out --json").json().remove(0);
+            assert!(ran["source"] == source && ran["log"] == log, "{ran}");
+        }
+        assert_eq!(here.run("run tool.wat data.txt --out -").stderr.lines().count(), lines);
+        assert_eq!(source(&here, "tool.wat data.txt"), "store");
     }
 }
 
