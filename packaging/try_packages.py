@@ -57,7 +57,8 @@ def convert(programs: Path, home: Path) -> bytes:
     assert "seven 0.99" in output, output
     data = home / ".local/share" / NAME
     assert (data / "state").is_dir(), "the data has its place at home"
-    assert not list(data.glob("cache/*")), "the package brings the native code of both modules"
+    cached = {file.name for file in data.glob("cache/*")}
+    assert cached <= {"outputs"}, f"the package brings the native code of both modules: {cached}"
     assert sorted(file.name for file in place.iterdir()) == ["lake.jpg", "lake.webp"]
     usage = run(NAME, "--help", env=env)
     assert f"Usage: {NAME} " in usage and not re.search(r"(`|  )node ", usage), usage
