@@ -53,7 +53,7 @@ impl PackedTree {
 pub fn read(path: &Path, filter: Option<&TreeFilter>) -> anyhow::Result<PackedTree> {
     noting(path, |left_out| match path.is_dir() {
         true => Ok(PackedTree::Made(pack(path, is_system_file, filter, left_out)?.archive)),
-        false => plain(read_up_to(path, COPIED_BYTES_MAX)?, left_out),
+        false => plain(read_up_to(path, COPIED_BYTES_MAX)?, filter, left_out),
     })
 }
 
@@ -69,7 +69,8 @@ pub fn read_for_proof(
         if !path.is_dir() {
             let bytes = read_up_to(path, COPIED_BYTES_MAX)?;
             let is_as_found = named.is_some() && is_named(&bytes);
-            let archive = if is_as_found { bytes } else { plain(bytes, left_out)?.into_bytes() };
+            let archive =
+                if is_as_found { bytes } else { plain(bytes, None, left_out)?.into_bytes() };
             return Ok(PackedDirectory { archive, sources: vec![path.to_owned()] });
         }
         let mut filters = filter.for_proof(proof, &[path]);
@@ -97,8 +98,13 @@ fn noting<T>(
     tree.with_context(|| format!("cannot read the tree `{}`", path.display()))
 }
 
-/// Returns the plain archive with the files that tar programs extract from `bytes`.
-fn plain(bytes: Vec<u8>, left_out: &mut LeftOut) -> anyhow::Result<PackedTree> {
+/// Returns the plain archive with the files that tar programs extract from `bytes`. The matches of
+/// `filter` stay in it, and get a warning.
+fn plain(
+    bytes: Vec<u8>,
+    filter: Option<&TreeFilter>,
+    left_out: &mut LeftOut,
+) -> anyhow::Result<PackedTree> {
     let is_compressed = bytes.starts_with(GZIP);
     let archive = if is_compressed { decompress(&bytes)? } else { bytes };
     let mut tree = match (TarTree::read(&archive), format_of(&archive)) {
@@ -114,6 +120,9 @@ fn plain(bytes: Vec<u8>, left_out: &mut LeftOut) -> anyhow::Result<PackedTree> {
     left_out.special.extend(tree.special().iter().cloned());
     let data = ArchivedData::among(tree.files());
     left_out.data.extend(tree.remove(|path| data.has(path)));
+    if let Some(filter) = filter {
+        left_out.kept_matches = filter.matches_among(tree.files().map(|(path, _)| path))?;
+    }
     if !tree.is_plain() {
         let packed = tree.pack(COPIED_BYTES_MAX).map_err(|error| match error.kind() {
             io::ErrorKind::FileTooLarge => anyhow::anyhow!(

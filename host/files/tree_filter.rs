@@ -1,7 +1,9 @@
 //! `TreeFilter`: the entries that a command leaves out of the directories of its guest.
 
 use std::collections::HashSet;
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use compute_interface::exclude::{ExcludePatterns, UNREADABLE_REMEDY};
@@ -49,6 +51,20 @@ impl TreeFilter {
 
     pub(crate) fn patterns(&self) -> anyhow::Result<ExcludePatterns> {
         ExcludePatterns::new(&self.exclude)
+    }
+
+    /// Returns the files of an archive that match a pattern, or lie in a directory that does.
+    pub(crate) fn matches_among<'a>(
+        &self,
+        files: impl Iterator<Item = &'a [u8]>,
+    ) -> anyhow::Result<Vec<String>> {
+        let patterns = self.patterns()?;
+        let is_match = |file: &&Path| {
+            let mut entries = file.ancestors().filter(|entry| entry.file_name().is_some());
+            entries.any(|entry| patterns.excludes(entry, entry != *file))
+        };
+        let files = files.map(|file| Path::new(OsStr::from_bytes(file)));
+        Ok(files.filter(is_match).map(|file| file.display().to_string()).collect())
     }
 
     /// Returns the filters with which the run of `proof` can have read the directories `tops`. A

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use super::{exec, files_in, packs_in, tool};
 use crate::support::{Ran, Workplace};
@@ -125,6 +125,23 @@ fn exclusions_leave_a_root_without_the_inputs_whole() {
         for exclude in ["", " --exclude *.json"] {
             assert_agrees(&here, &format!("verify {out}/a.proof in/a {job}{exclude}"));
         }
+    }
+}
+
+#[test]
+fn a_match_that_stays_in_an_archive_gets_a_warning() {
+    let here = project();
+    here.file("tool.wat", tool("cat keys/a.pem"));
+    here.file("library/keys/a.pem", "key");
+    here.file("in/a", "");
+    here.file("in/b.pem", "");
+    let mut tar = Command::new("tar");
+    tar.args(["-cf", "root.tar", "-C", "library", "."]).current_dir(here.path(""));
+    assert!(tar.status().unwrap().success());
+    for (pattern, is_match) in [("*.pem", true), ("/keys/", true), ("b.pem", false)] {
+        let ran = here.run(&format!("run tool.wat in --root root.tar --exclude {pattern} --out -"));
+        assert!(ran.stdout.starts_with("key"), "{ran:?}");
+        assert_eq!(ran.stderr.contains("does not remove `keys/a.pem`"), is_match, "{ran:?}");
     }
 }
 
