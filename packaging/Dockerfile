@@ -37,6 +37,6 @@ ARG REVISION=unknown
 LABEL org.opencontainers.image.title="compute-node" \
       org.opencontainers.image.description="Runs WebAssembly on slices of data, signs the results" \
       org.opencontainers.image.licenses="Apache-2.0 AND Apache-2.0 WITH LLVM-exception AND BSD-2-Clause AND BSD-3-Clause AND IJG AND ISC AND LGPL-2.1-or-later AND MIT AND MPL-2.0 AND Unicode-3.0 AND Zlib" \
-      org.opencontainers.image.version="0.7.0" \
+      org.opencontainers.image.version="0.8.0" \
       org.opencontainers.image.revision="$REVISION" \
       org.opencontainers.image.base.name="docker.io/library/debian:trixie-slim"
