@@ -16,7 +16,7 @@ use compute_files::job_inputs::JobInputArgs;
 use compute_jobs::job::{BUILT_IN, BuiltInModule, built_in_named};
 use compute_jobs::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
 use compute_remote::modules::ShowModule;
-use compute_remote::{Session, SliceConfig};
+use compute_remote::{LocalName, Session, SliceConfig};
 use compute_rerun::{GuestError, GuestReader, JobInputs, SliceSource, Verifier};
 use compute_runner::batch::{BatchRequest, GuestSource};
 use compute_sandbox::library::linked_function;
@@ -66,7 +66,8 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
     }
 }
 
-/// Finds `module` like [`find`], or else among the modules of the command's remote.
+/// Finds `module` like [`find`], or else among the modules of the command's remote. If both have
+/// the name, it must mean the same module.
 pub fn find_anywhere(module: &OsStr, session: &Session) -> anyhow::Result<NamedModule> {
     let key = module.to_str().and_then(|text| text.parse::<ModuleKey>().ok());
     match (find(module, &session.node.modules()?), session.remote.as_ref(), key) {
@@ -75,7 +76,27 @@ pub fn find_anywhere(module: &OsStr, session: &Session) -> anyhow::Result<NamedM
             let found = remote.api()?.call(&ShowModule { module: key });
             Ok(NamedModule::Stored(found.context(error.to_string())?.digest))
         }
+        (Ok(found), Some(remote), Some(ModuleKey::Name(name))) => {
+            if let Some(name) = local_name(name, &found) {
+                remote.require_same(name);
+            }
+            Ok(found)
+        }
         (found, ..) => found,
+    }
+}
+
+/// Returns `None` for a name that cannot mean a module of a remote.
+fn local_name(name: ModuleName, found: &NamedModule) -> Option<LocalName> {
+    let known = KnownProgram::named(name.as_str());
+    match found {
+        // The command chooses the interpreter of a script, and not its user.
+        NamedModule::Stored(digest) if known.is_some_and(|it| it.has_digest(digest)) => None,
+        NamedModule::Stored(digest) => Some(LocalName::Module { name, digest: *digest }),
+        NamedModule::File(_) if [".wasm", ".wat"].iter().any(|it| name.as_str().ends_with(it)) => {
+            None
+        }
+        NamedModule::File(bytes) => Some(LocalName::File { name, digest: Digest::of(bytes) }),
     }
 }
 

@@ -23,7 +23,7 @@ use compute_files::result_names::ResultPlaces;
 use compute_files::{FileLists, NewFiles, Spool};
 use compute_interface::terminal::ExitStatus;
 use compute_jobs::job::LimitsChoice;
-use compute_remote::{BatchArgs, Session, batch_files};
+use compute_remote::{BatchArgs, LocalName, Session, batch_files};
 use compute_runner::batch::BatchRequest;
 
 /// Extensions of the inputs in a directory, for an ONNX model without a tokenizer.
@@ -242,10 +242,13 @@ impl InferArgs {
     fn model(&self, session: &Session) -> anyhow::Result<(Model, Option<RemoteModel>)> {
         let stored = Models::of(session)?;
         let is_on_hub = HubName::of(&self.model).is_some();
-        let missing = stored
-            .find(&self.model.to_string_lossy())
-            .err()
-            .filter(|_| !model::is_local(&self.model));
+        let name = self.model.to_string_lossy().into_owned();
+        let record = (!model::is_local(&self.model)).then(|| stored.find(&name));
+        if let (Some(Ok(record)), Some(remote)) = (&record, &session.remote) {
+            let files = record.files.iter().map(|file| file.digest).collect();
+            remote.require_same(LocalName::Model { name, files });
+        }
+        let missing = record.and_then(Result::err);
         let asks_remote = missing.is_some() && session.remote.is_some();
         let on_remote =
             match (asks_remote.then(|| RemoteModel::find(&self.model, session)), missing) {

@@ -15,6 +15,7 @@ mod retries;
 mod estimate;
 /// A remote with its prices.
 mod seller;
+mod local_names;
 /// Modules and assets, each sent once.
 mod uploads;
 mod stream;
@@ -48,6 +49,7 @@ pub use self::execute::{
     with_local_client, with_silent_client, with_step_client,
 };
 pub use self::local::LocalParts;
+pub use self::local_names::LocalName;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;
 pub use self::pages::PageCursors;

@@ -18,6 +18,7 @@ use crate::budget::CostTotals;
 use crate::estimate::WorkSample;
 use crate::exchange::SellerSession;
 use crate::local::LocalParts;
+use crate::local_names::LocalName;
 use crate::options::RemoteOptions;
 use crate::payer::Payer;
 use crate::runner::SellerRunner;
@@ -34,6 +35,7 @@ pub struct RemoteOrder {
     nodes: Vec<Arc<RemoteNode>>,
     local: Arc<LocalParts>,
     board: Mutex<Option<PriceBoard>>,
+    local_names: Mutex<Vec<LocalName>>,
     runner: OnceLock<Arc<SellerRunner>>,
 }
 
@@ -50,8 +52,9 @@ impl RemoteOrder {
             anyhow::Ok(Arc::new(RemoteNode::new(name.clone(), &record)?))
         };
         let nodes = options.on.iter().map(open).collect::<Result<_, _>>()?;
-        let (unread, runner) = Default::default();
-        let order = Self { options, nodes, local: Arc::new(local), board: unread, runner };
+        let (unread, local_names, runner) = Default::default();
+        let order =
+            Self { options, nodes, local: Arc::new(local), board: unread, local_names, runner };
         *order.board.lock() = order.needs_sample().then(board).flatten();
         Ok(order)
     }
@@ -60,6 +63,11 @@ impl RemoteOrder {
     pub fn api(&self) -> anyhow::Result<BlockingClient> {
         let client = NodeClient::Remote(self.nodes[0].clone());
         Ok(BlockingClient { runtime: runtime()?, client })
+    }
+
+    /// Makes the order fail before its first job if a remote has something else under this name.
+    pub fn require_same(&self, name: LocalName) {
+        self.local_names.lock().push(name);
     }
 
     pub const fn is_quote(&self) -> bool {
@@ -159,12 +167,22 @@ impl RemoteOrder {
         ended
     }
 
-    /// Returns at least one seller, the cheapest first. Of several, skips those that fail.
+    /// Returns at least one seller, the cheapest first.
     async fn sellers(&self, sample: Option<&WorkSample>) -> anyhow::Result<Vec<Seller>> {
-        if let [only] = self.nodes.as_slice() {
-            if let Err(error) = self.check_record(only) {
-                print_error("warning", &error);
+        let sellers = self.connect(sample).await?;
+        let names = self.local_names.lock().clone();
+        for seller in &sellers {
+            for name in &names {
+                name.check(seller).await?;
             }
+        }
+        Ok(sellers)
+    }
+
+    /// Of several sellers, skips those that fail.
+    async fn connect(&self, sample: Option<&WorkSample>) -> anyhow::Result<Vec<Seller>> {
+        if let [only] = self.nodes.as_slice() {
+            self.check_record(only)?;
             return Ok(vec![Seller::connect(only.clone()).await?]);
         }
         let connect = async |node: &Arc<RemoteNode>| {
@@ -195,7 +213,11 @@ impl RemoteOrder {
     fn check_record(&self, node: &RemoteNode) -> anyhow::Result<()> {
         let evidence = self.local.remotes().evidence_against(&node.key);
         let (name, path) = (&node.name, evidence.display());
-        ensure!(!evidence.exists(), "an audit has refuted the remote `{name}`; see `{path}`");
+        ensure!(
+            !evidence.exists(),
+            "an audit has refuted the remote `{name}`; to use it all the same, move the evidence \
+            `{path}` to another directory"
+        );
         Ok(())
     }
 }

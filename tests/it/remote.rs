@@ -4,6 +4,7 @@ mod relay;
 mod faults;
 mod books;
 mod caps;
+mod names;
 mod pages;
 mod texts;
 mod estimates;
@@ -226,6 +227,7 @@ fn a_false_response_is_rejected_and_not_written() {
     }
     let evidence = format!("node-data/state/remotes/refuted-{}.proof", key().public().short());
     assert_eq!(SliceProof::read(&trade.read(&evidence)).unwrap().signer(), key().public());
+    trade.buyer.run(RUN).is_error("an audit has refuted the remote `studio`");
 }
 
 #[test]

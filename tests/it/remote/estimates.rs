@@ -85,4 +85,13 @@ fn a_model_of_the_seller_runs_by_its_name() {
     }
     infer("other").is_error("the remote `studio`: no model `other`");
     infer("chat --audit 100%").is_error("needs the model on this machine");
+
+    alphabet(buyer);
+    buyer.run("model add alphabet --name chat").output();
+    assert_eq!(infer("chat").code, 0);
+    let config = std::fs::read_to_string(buyer.path("alphabet/config.json")).unwrap();
+    buyer.file("alphabet/config.json", config + "\n");
+    buyer.run("model remove chat").output();
+    buyer.run("model add alphabet --name chat").output();
+    infer("chat").is_error("`chat` is one model here, and another on `studio`");
 }
