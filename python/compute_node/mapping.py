@@ -17,6 +17,7 @@ from .errors import ComputeError, FalseResponse, MapFailed, NodeError
 from .inputs import LOG, InputFile, InputFilter, earlier_results, first_of, list_files
 from .job import Job, arguments, asset_list, hold_assets
 from .order import CONVERTERS, Order, accept
+from .origins import claimed_place
 from .peer import Guest, Peer
 from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
 from .run import Result, fetch_proof, replace_file, run_slice
@@ -28,11 +29,6 @@ STATUSES_OF_ONE = (408, 409, 413, 422, 504)
 BAR_CHARS = 30
 # Extension of outputs, unless the caller chooses another.
 OUTPUT = ".output"
-UNKNOWN = (
-    "the saved results of these files may be false, because the node has withdrawn results of "
-    "other tokens, and does not have these for yours: %s; repeat the call with the token that got "
-    "them, or remove their results from `%s`"
-)
 
 
 class Item(NamedTuple):
@@ -90,15 +86,16 @@ def run_files(
     def run_item(item: Item, reuses: bool) -> Result:
         if item.target is None or item.proof is None:
             return run_slice(own, guest, item.file, None, True, job)
-        result = find_result(own, order, item.file, item.target, item.proof) if reuses else None
-        if result is None:
-            item.unlink_named()
-            item.target.parent.mkdir(parents=True, exist_ok=True)
-            result = run_slice(own, guest, item.file, item.target, True, job)
-            with replace_file(item.proof) as proof:
-                proof.write(result.proof)
-        else:
-            reused.add(item)
+        item.target.parent.mkdir(parents=True, exist_ok=True)
+        with claimed_place(item.file, item.target, item.proof):
+            result = find_result(own, order, item.file, item.target, item.proof) if reuses else None
+            if result is None:
+                item.unlink_named()
+                result = run_slice(own, guest, item.file, item.target, True, job)
+                with replace_file(item.proof) as proof:
+                    proof.write(result.proof)
+            else:
+                reused.add(item)
         if item.named is None:
             return result
         if not item.named.exists():
@@ -112,16 +109,15 @@ def run_files(
         # The node may expel a member at any time, also during this call.
         done = {index: end for index, end in enumerate(ends) if isinstance(end, Result)}
         withdrawn, unknown = find_suspects(own.connection, done)
-        if unknown := [index for index in unknown if items[index] in reused]:
-            LOG.warning(UNKNOWN, first_of([str(items[index].file) for index in unknown]), out)
-        if withdrawn:
-            again = [items[index] for index in withdrawn]
-            rule = "the node has withdrawn the results of these files, so they run again"
+        for index in withdrawn:
+            items[index].remove_output()
+        # Another token may have got a saved result, so only a run can confirm it.
+        if suspects := withdrawn + [index for index in unknown if items[index] in reused]:
+            again = [items[index] for index in suspects]
+            rule = "the node may have withdrawn the results of these files, so they run again"
             LOG.warning("%s: %s", rule, first_of([str(item.file) for item in again]))
-            for item in again:
-                item.remove_output()
             new = run_all(own, partial(run_item, reuses=False), again, jobs)
-            for index, end in zip(withdrawn, new):
+            for index, end in zip(suspects, new):
                 ends[index] = end
     errors = {item.file: end for item, end in zip(items, ends) if isinstance(end, Exception)}
     if errors:

@@ -191,8 +191,8 @@ class Node:
 
         A result that is there already is skipped, if its proof is of the same bytes, module,
         options and node. So after an error or Ctrl-C, the same call runs only what is missing.
-        `no_cache` runs all again. A result that the node has withdrawn is replaced, and one that it
-        may have withdrawn from another token gets a warning.
+        `no_cache` runs all again. A result that the node may have withdrawn runs again too. A file
+        fails if `out` has the result of another file under its name.
 
         If some files have no result, the others are finished, and `MapFailed` then has the errors.
         """

@@ -15,6 +15,7 @@ import httpx
 from support import ECHO, GUESTS, ROOT, NodeTest, Server, run_program
 
 from compute_node import GuestFailed, MapFailed, Node, NodeError, check
+from compute_node.withdrawn import Suspects
 
 
 def when(condition: Callable[[], bool], action: Callable[[], object]) -> threading.Thread:
@@ -33,7 +34,7 @@ def when(condition: Callable[[], bool], action: Callable[[], object]) -> threadi
 class MapTest(NodeTest):
     def results(self) -> dict[str, int]:
         """Returns each result, and when it was written."""
-        return {file.name: file.stat().st_mtime_ns for file in (self.here / "out").iterdir()}
+        return {file.name: file.stat().st_mtime_ns for file in self.here.glob("out/[0-9]*")}
 
     def test_results_are_in_order_with_their_proofs(self) -> None:
         files, out = self.write_files(50), self.here / "out"
@@ -127,6 +128,33 @@ class MapTest(NodeTest):
             with self.assertRaisesRegex(ValueError, "choose another `out`"):
                 self.node.map("echo", given, out=folder, suffix=suffix)
         self.assertEqual(len(self.node.map("echo", [files[0], self.here / "0.txt"])), 2)
+
+    def test_the_result_of_another_file_stays(self) -> None:
+        jan, feb, out = self.here / "jan/sales", self.here / "feb/sales", self.here / "out"
+        for file in (jan, feb):
+            file.parent.mkdir()
+            file.write_text(file.parent.name)
+        self.node.map("echo", [jan], out=out)
+        for source in ("jan/sales", "an unknown file"):
+            with self.assertRaises(MapFailed) as raised:
+                self.node.map("echo", [feb], out=out)
+            self.assertIn(source, str(raised.exception.errors[feb]))
+            self.assertEqual((out / "sales.output").read_text(), "jan")
+            # Release 0.7.0 wrote no record.
+            (out / ".sales.from").unlink(missing_ok=True)
+        for text in ("jan", "edited"):
+            jan.write_text(text)
+            self.assertEqual(self.node.map("echo", [jan], out=out)[0].output, text.encode())
+
+    def test_a_result_that_may_be_withdrawn_runs_again(self) -> None:
+        files, out = self.write_files(2), self.here / "out"
+        self.node.map("echo", files, out=out)
+        before = self.results()
+        with patch("compute_node.mapping.find_suspects", lambda *_: Suspects([], [1])):
+            with self.assertLogs("compute_node"):
+                self.node.map("echo", files, out=out)
+        written = dict(self.results().items() - before.items())
+        self.assertEqual(written.keys(), {"1.txt.output", "1.txt.proof"})
 
     def test_an_open_asset_is_complete_in_each_run(self) -> None:
         asset = io.BytesIO(b"b" * 1_000_000)
