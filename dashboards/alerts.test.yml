@@ -50,7 +50,8 @@ tests:
               summary: Prometheus cannot read the metrics of a.
               remedy: >-
                 Run `compute-node health` on its machine, and read the end of its log. If the node
-                is ready, check the token and the address in Prometheus' configuration.
+                is ready, check the address in Prometheus' configuration, and that its token has the
+                permission `metrics`.
       - eval_time: 6m
         alertname: NodeNotReady
         exp_alerts:

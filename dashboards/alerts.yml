@@ -12,7 +12,8 @@ groups:
           summary: Prometheus cannot read the metrics of {{ $labels.instance }}.
           remedy: >-
             Run `compute-node health` on its machine, and read the end of its log. If the node is
-            ready, check the token and the address in Prometheus' configuration.
+            ready, check the address in Prometheus' configuration, and that its token has the
+            permission `metrics`.
 
       - alert: NodeNotReady
         expr: node_store_ready == 0

@@ -3,7 +3,7 @@
 mod data_dir;
 mod market;
 mod queues;
-mod tokens;
+pub(crate) mod tokens;
 mod required;
 mod check;
 mod fsck;

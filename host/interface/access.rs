@@ -36,13 +36,22 @@ pub enum Permission {
     Courier,
     /// Send bundles through the courier.
     Send,
+    /// Read the metrics, which name the modules and the use of all tokens.
+    Metrics,
     /// All permissions, also for the modules, slices and proofs of other tokens.
     Admin,
 }
 
 impl Permission {
-    pub const ALL: [Self; 6] =
-        [Self::Upload, Self::Run, Self::Price, Self::Courier, Self::Send, Self::Admin];
+    pub const ALL: [Self; 7] = [
+        Self::Upload,
+        Self::Run,
+        Self::Price,
+        Self::Courier,
+        Self::Send,
+        Self::Metrics,
+        Self::Admin,
+    ];
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -51,6 +60,7 @@ impl Permission {
             Self::Price => "price",
             Self::Courier => "courier",
             Self::Send => "send",
+            Self::Metrics => "metrics",
             Self::Admin => "admin",
         }
     }

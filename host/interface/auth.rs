@@ -234,8 +234,7 @@ impl Authenticator {
         let is_open = is_open(request) || is_of_shop && self.has_shop.load(Ordering::Relaxed);
         let unauthorized = |detail| unauthorized(detail, request.headers());
         if known.tokens.is_empty() && !is_open {
-            self.check_is_direct(request)?;
-            self.local_users.check(request)?;
+            self.check_is_owners(request)?;
         }
         self.check_host(&authority)?;
         check_origin(request, &authority)?;
@@ -268,9 +267,9 @@ impl Authenticator {
         ))
     }
 
-    /// Refuses a forwarded request to a node without tokens: its sender may be anybody, and would
-    /// have the owner's permissions.
-    fn check_is_direct(&self, request: &Request) -> Result<(), HttpProblem> {
+    /// Refuses a request to a node without tokens that is forwarded, or comes from another account:
+    /// its sender would have the owner's permissions.
+    fn check_is_owners(&self, request: &Request) -> Result<(), HttpProblem> {
         if let Some(header) = forwarding_header(request.headers()) {
             let detail = format!(
                 "a proxy has forwarded this request (it has `{header}`), and this node has no \
@@ -279,6 +278,7 @@ impl Authenticator {
             );
             return Err(HttpProblem::new(403, "forwarded", detail));
         }
+        self.local_users.check(request)?;
         // Some programs of this machine use HTTP/1.0 too, so this is no refusal.
         if request.version() == Version::HTTP_10 && !self.has_warned.swap(true, Ordering::Relaxed) {
             tracing::warn!(

@@ -1,6 +1,6 @@
 //! `LocalUserGuard`: the access of other accounts of this machine to a node without tokens.
 
-use std::sync::{Arc, Once, OnceLock};
+use std::sync::{Arc, OnceLock};
 
 use axum::extract::Request;
 
@@ -17,24 +17,20 @@ pub(crate) struct ConnectionUser {
 pub(crate) struct LocalUserGuard {
     /// The setting `serve.private`.
     is_private: bool,
-    warning: Once,
 }
 
 impl LocalUserGuard {
     pub const fn new(is_private: bool) -> Self {
-        Self { is_private, warning: Once::new() }
+        Self { is_private }
     }
 
     pub fn check(&self, request: &Request) -> Result<(), HttpProblem> {
-        let is_open = !self.is_private && is_of_api(request.uri().path());
-        if is_open && self.warning.is_completed() {
+        if !self.is_private && is_of_api(request.uri().path()) {
             return Ok(());
         }
         let connection = request.extensions().get::<ConnectionUser>();
         match connection.and_then(|it| *it.id.get_or_init(|| it.ends.client_user())) {
             Some(user) if is_nodes_user(user) => {}
-            Some(user) if is_open => self.warning.call_once(|| warn_of(user)),
-            None if is_open => {}
             Some(_) => {
                 let remedy = "its owner can create a token for you with \
                     `node token new NAME --permission run --save`";
@@ -56,14 +52,6 @@ fn refusal(remedy: &str) -> HttpProblem {
         not known to be theirs; {remedy}"
     );
     HttpProblem::new(403, "other_user", detail)
-}
-
-fn warn_of(user: u32) {
-    tracing::warn!(
-        user,
-        "another account of this machine uses the API, where it can read runs and replace \
-        modules; start the node with --private, or create tokens with `node token new`"
-    );
 }
 
 /// Returns whether a user can read the node's files anyway.

@@ -103,8 +103,8 @@ impl Default for Serve {
             slice_bytes_max: 1 << 30,
             body_memory_bytes_max: 256 << 20,
             spool_bytes_max: 16 << 30,
-            isolate_tenants: false,
-            private: false,
+            isolate_tenants: true,
+            private: true,
         }
     }
 }

@@ -132,10 +132,9 @@ impl Market {
         self.accounts.read().get(tenant).cloned()
     }
 
-    /// Returns the balance of a token's account; `None` unless it has one with entries.
-    pub fn balance_of(&self, tenant: &Tenant) -> Option<Money> {
-        let account = self.account_of(tenant)?;
-        let last = self.ledger.lock().accounts.get(&account)?.last;
+    /// Returns the balance of an account; `None` unless it has entries.
+    pub fn balance_of(&self, account: &Account) -> Option<Money> {
+        let last = self.ledger.lock().accounts.get(account)?.last;
         (last.entries > 0).then_some(last.balance)
     }
 

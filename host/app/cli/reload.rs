@@ -22,6 +22,7 @@ use tokio::task::block_in_place;
 use crate::config::{Config, ConfigFile, TokenEntry, token_hashes};
 use crate::http::TokenRegistry;
 use crate::node::DataDir;
+use crate::node::tokens::TokenHolder;
 
 // No owner: a slow reload must not overwrite a later one, or a revocation.
 static ONE_AT_A_TIME: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -136,7 +137,7 @@ impl Reload {
             "the first token would lock you out; create your own first: `node token new me \
             --permission admin --save`"
         );
-        let secret = self.data_dir.add_customer(name)?;
+        let secret = self.data_dir.add_customer(name, TokenHolder::New)?;
         self.execute().map(|_| secret)
     }
 

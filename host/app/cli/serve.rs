@@ -69,8 +69,8 @@ pub struct ServeArgs {
     /// `courier.listen` in the config]
     #[arg(long, value_name = "ADDRESS:PORT")]
     courier_listen: Option<ListenAddress>,
-    /// Without tokens, refuse the other accounts of this machine [default: `serve.private` in the
-    /// config]
+    /// Without tokens, refuse the other accounts of this machine even if the config sets
+    /// `serve.private` to false
     #[arg(long)]
     private: bool,
     /// Accept clients from the network through a proxy that does TLS
@@ -93,7 +93,7 @@ pub struct ServeArgs {
 
 pub const SERVE_EXAMPLES: &str = "\
 Examples:
-  node serve --private
+  node serve
   node serve --listen 127.0.0.1:0     # listen at any free port; the log names it
   node serve --listen localhost:7700  # listen at all addresses of a name
   node serve 2>> node.log             # log one line of JSON for each event

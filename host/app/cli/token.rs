@@ -20,6 +20,7 @@ use super::reload::{ReloadAccess, RevokeToken, ShowIgnoredChanges};
 use super::{ExitStatus, print, print_error};
 use crate::config::{ConfigFile, TokenEntry, account_name, token_hashes};
 use crate::node::DataDir;
+use crate::node::tokens::TokenHolder;
 
 #[derive(Subcommand)]
 pub enum TokenCommand {
@@ -34,6 +35,9 @@ pub enum TokenCommand {
         /// The address at which the customer reaches this node [default: that of the running node]
         #[arg(long)]
         url: Option<String>,
+        /// Replace the token of an earlier customer of this name, who keeps its account and data
+        #[arg(long)]
+        renew: bool,
     },
     /// Print a line for each token: name, permissions, account, expiry
     List {
@@ -54,7 +58,7 @@ pub enum TokenCommand {
 pub struct NewToken {
     /// The name of the token: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
     name: Tenant,
-    /// A permission of the token: upload, run, price, courier, send or admin
+    /// A permission of the token: upload, run, price, courier, send, metrics or admin
     #[arg(long = "permission", alias = "right", value_name = "NAME", required = true)]
     permissions: Vec<Permission>,
     /// The account that pays for the token's runs, if the node charges
@@ -64,6 +68,10 @@ pub struct NewToken {
     /// 2027-01-31T12:00:00Z
     #[arg(long, value_name = "WHEN", value_parser = future_expiry)]
     expires: Option<Expiry>,
+    /// Replace an earlier token of this name for the same holder, who keeps its tasks, proofs and
+    /// modules
+    #[arg(long)]
+    renew: bool,
     /// Add the token to the config, reload a running node, and print only the secret
     #[arg(long)]
     save: bool,
@@ -76,7 +84,8 @@ pub const TOKEN_EXAMPLES: &str = "\
 Examples:
   node token new alice --permission run --permission upload --save > alice.token
   node token new shop --permission run --account shop --expires 30d --save
-  node token new prometheus --permission courier --json
+  node token new shop --permission run --expires 30d --renew --save
+  node token new prometheus --permission metrics --json
   node token invite shop --url https://node.example:7700
   node token list
   node token revoke alice
@@ -88,7 +97,10 @@ or expires, the node cancels its tasks and videos.";
 pub fn main(command: TokenCommand, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     match command {
         TokenCommand::New(token) => create(token, data_dir),
-        TokenCommand::Invite { name, url } => invite(&name, url, data_dir),
+        TokenCommand::Invite { name, url, renew } => {
+            let holder = if renew { TokenHolder::Same } else { TokenHolder::New };
+            invite(&name, url, holder, data_dir)
+        }
         TokenCommand::List { json } => list(json, data_dir),
         TokenCommand::Revoke { name } => {
             let name = name.token().unwrap_or_default();
@@ -109,12 +121,16 @@ fn future_expiry(text: &str) -> Result<Expiry, String> {
 }
 
 fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let NewToken { name, permissions, account, expires, save, json } = token;
+    let NewToken { name, permissions, account, expires, renew, save, json } = token;
     let (name, secret) = (name.token().unwrap_or_default(), Secret::generate()?);
     let entry = TokenEntry::new(Secret::hash(secret.as_str()), permissions.into_iter().collect());
-    let entry = TokenEntry { account, expires, ..entry };
+    let mut entry = TokenEntry { account, expires, ..entry };
+    let holder = if renew { TokenHolder::Same } else { TokenHolder::New };
+    if !renew && let Some(data) = data::left_under(name, data_dir)? {
+        data.check_new_token(name)?;
+    }
     if save {
-        data_dir.add_token(name, &entry)?;
+        data_dir.add_token(name, &mut entry, holder)?;
     }
     let text = if json {
         let mut object = object(name, &entry);
@@ -143,27 +159,7 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
             &format_args!("with the secret in a file, its holder runs `{command}`"),
         );
     }
-    note_shared_modules(name, &entry, data_dir);
-    data::warn_of_inheritance(name, data_dir);
     Ok(ExitStatus::Done)
-}
-
-/// Tells that a token that may upload shares its modules with another one.
-fn note_shared_modules(name: &str, entry: &TokenEntry, data_dir: &DataDir) {
-    let uploads = |entry: &TokenEntry| {
-        [Permission::Upload, Permission::Admin].iter().any(|it| entry.permissions.contains(it))
-            && !entry.expires.is_some_and(Expiry::has_passed)
-    };
-    // The token exists already, and without --save it needs no valid config.
-    let Ok(config) = data_dir.read_config() else { return };
-    let other = config.tokens.iter().find(|(other, entry)| *other != name && uploads(entry));
-    if let Some((other, _)) = other.filter(|_| uploads(entry) && !config.serve.isolate_tenants) {
-        let note = format_args!(
-            "`{name}` and `{other}` can list, download and run each other's modules; to prevent \
-            that, set `isolate_tenants = true` below `[serve]` in config.toml, and restart the node"
-        );
-        print_error("note", &note);
-    }
 }
 
 /// Returns the address of the running node, for an invitation.
@@ -176,15 +172,24 @@ pub fn own_url(data_dir: &DataDir) -> anyhow::Result<String> {
     )
 }
 
-fn invite(name: &str, url: Option<String>, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
+fn invite(
+    name: &str,
+    url: Option<String>,
+    holder: TokenHolder,
+    data_dir: &DataDir,
+) -> anyhow::Result<ExitStatus> {
     let url = url.map_or_else(|| own_url(data_dir), Ok)?;
     data_dir.create()?;
     let key = data_dir.keyring().node_key(SystemTime::now())?.0.public();
     let url = RemoteRecord::new(&url, key)?.url;
-    let token = data_dir.add_customer(name)?;
+    if holder == TokenHolder::New
+        && let Some(data) = data::left_under(name, data_dir)?
+    {
+        data.check_new_customer(name)?;
+    }
+    let token = data_dir.add_customer(name, holder)?;
     print(format!("{}\n", Invitation { url, key, token }.link(Invitee::Customer)).as_bytes())?;
     reload(data_dir)?;
-    data::warn_of_inheritance(name, data_dir);
     let next = format!("`node account deposit {name} AMOUNT --reference TEXT` records its payment");
     print_error("note", &format_args!("the link is secret; send it to the customer, and {next}"));
     Ok(ExitStatus::Done)

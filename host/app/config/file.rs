@@ -15,6 +15,9 @@ use toml::de::{DeTable, DeValue};
 use super::tokens::TokenEntry;
 use super::{Config, FILE_BYTES_MAX};
 
+/// The keys of a token for which no command has an option.
+const SET_BY_HAND: [&str; 2] = ["requests_per_second", "policy"];
+
 /// A config that no other command changes meanwhile. Only its syntax must be valid, so that no
 /// wrong setting prevents a revocation.
 pub struct ConfigFile {
@@ -67,12 +70,21 @@ impl ConfigFile {
     /// Returns a token without its rate and its policy, if it is there and valid.
     pub fn token(&self, name: &str) -> Option<TokenEntry> {
         let mut entry = self.tokens.get(name)?.as_table()?.clone();
-        entry.retain(|key, _| !["requests_per_second", "policy"].contains(&key));
+        entry.retain(|key, _| !SET_BY_HAND.contains(&key));
         entry.try_into().ok()
     }
 
     pub fn add_token(&mut self, name: &str, entry: &TokenEntry) -> anyhow::Result<()> {
         self.change(format!("{}\n\n{}", self.text.trim_end(), entry.section(name)))
+    }
+
+    /// Replaces a token, and keeps its rate and its policy.
+    pub fn renew_token(&mut self, name: &str, entry: &TokenEntry) -> anyhow::Result<()> {
+        let line = |key: &&str| Some(format!("{key} = {}\n", self.tokens.get(name)?.get(key)?));
+        let kept: String = SET_BY_HAND.iter().filter_map(line).collect();
+        self.remove_token(name)?;
+        self.add_token(name, entry)?;
+        self.change(format!("{}{kept}", self.text))
     }
 
     /// Removes each line that has a key or a value of the token.

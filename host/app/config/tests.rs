@@ -28,7 +28,6 @@ fn the_commented_file_shows_the_defaults() {
             serve: Serve {
                 tls_certificate: Some("certificate.pem".into()),
                 tls_key: Some("key.pem".into()),
-                isolate_tenants: true,
                 ..Serve::default()
             },
             market: toml::from_str(

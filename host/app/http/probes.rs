@@ -63,7 +63,7 @@ pub async fn ready(State(state): State<AppState>) -> Result<Json<HealthBody>, Ht
         (status = 200, body = String,
             description = "All metrics of the node, in Prometheus' text format."),
         (status = 403, description = "The node isolates its tenants, and the token lacks the \
-            permission `admin`."),
+            permission `metrics`."),
     ),
 )]
 pub async fn scrape(
@@ -72,7 +72,7 @@ pub async fn scrape(
 ) -> Result<Response, HttpProblem> {
     if caller.is_isolated() {
         // A total, less the caller's own share, would be the use of the others.
-        caller.require(Permission::Admin)?;
+        caller.require(Permission::Metrics)?;
     }
     let pools = state.pools.clone();
     let text = pools.on_disk(&caller.tenant, move || {

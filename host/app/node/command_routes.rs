@@ -12,15 +12,15 @@ use compute_interface::in_turns::in_turns;
 use compute_interface::keys::KeyService;
 use compute_interface::pools::ServicePools;
 use compute_jobs::modules;
-use compute_market::MarketService;
+use compute_market::{Market, MarketService};
 use compute_prices::PriceService;
 use compute_tasks::service::SliceService;
 use tokio::sync::watch;
 
 use super::token_data::TokenDataService;
 use super::{
-    DataDir, LockedDataDir, Node, NodeError, OpenNotice, Queues, empty_spool, open_courier,
-    open_market, open_prices, signer,
+    DataDir, DirAccess, LockedDataDir, Node, NodeError, OpenNotice, Queues, empty_spool,
+    open_courier, open_market, open_prices, signer,
 };
 use crate::config::Config;
 
@@ -36,16 +36,23 @@ impl LockedDataDir {
         })
     }
 
-    /// Returns the routes about the data of tokens. They need the directory alone.
+    /// Returns the routes about the data of tokens. To remove data, they need the directory alone.
     pub fn token_routes(self, notify: fn(OpenNotice)) -> Result<Router, NodeError> {
-        let market = open_market(&self.directory, &self.directory.read_config()?)?;
-        let runtimes = Arc::new(Runtimes::in_state(&self.directory.state()));
-        // A killed node leaves its sessions and uploads there.
-        empty_spool(&self.directory)?;
         let directory = self.directory.clone();
-        let slices = open_slices(&directory, &self.open_node(None, notify)?)?;
-        let agents = AgentService::new(slices.clone(), runtimes);
-        Ok(TokenDataService { slices, agents, market }.owner_routes())
+        if matches!(self.access, DirAccess::Exclusive) {
+            // A killed node leaves its sessions and uploads there.
+            empty_spool(&directory)?;
+        }
+        let node = self.open_node(None, notify)?;
+        let ledger = directory.turns(LEDGER);
+        in_turns(directory.turns("tasks"), directory.cache(), move || {
+            let held = ledger.take(|| open_market(&directory, &directory.read_config()?))?;
+            let slices = open_slices(&directory, &node)?;
+            let runtimes = Arc::new(Runtimes::in_state(&directory.state()));
+            let agents = AgentService::new(slices.clone(), runtimes);
+            let service = TokenDataService { slices, agents, market: Arc::<Market>::clone(&held) };
+            Ok(service.owner_routes().layer(Extension(held)))
+        })
     }
 
     /// Opens the node, and returns the route of commands that change its modules.

@@ -86,9 +86,13 @@ impl DataDir {
     }
 
     fn check_required(&self) -> Vec<String> {
+        // A missing or empty config is among the lost files.
+        let has_config = self.config_file().metadata().is_ok_and(|file| file.len() > 0);
+        let config = self.read_config().ok().filter(|_| has_config);
         let problems = [
             texts(self.check_entries().err()),
             texts(self.lost_files()),
+            texts(config.and_then(|config| self.check_tokens(&config).err())),
             texts(self.keyring().owners().err()),
             texts(Market::inspect(&self.ledger()).err()),
         ];

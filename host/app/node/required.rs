@@ -3,7 +3,7 @@
 use std::io;
 use std::path::PathBuf;
 
-use compute_base::storage::{RequiredFile, warn};
+use compute_base::storage::RequiredFile;
 
 use super::{DataDir, NodeError};
 use crate::config::Config;
@@ -53,20 +53,26 @@ impl DataDir {
         self.record_tokens(&config).map(|()| config)
     }
 
-    /// Makes the config file required once it has tokens, and warns while it has none any more.
+    /// Makes the config file required once it has tokens. Fails if it has lost them.
     pub(crate) fn record_tokens(&self, config: &Config) -> Result<(), NodeError> {
-        let (state, unfit) = (self.state(), |cause| self.unfit(cause));
-        if !config.tokens.is_empty() {
-            return RequiredFile::Config.require(&state).map_err(unfit);
+        let recorded = if config.tokens.is_empty() {
+            self.check_tokens(config)
+        } else {
+            RequiredFile::Config.require(&self.state())
+        };
+        recorded.map_err(|cause| self.unfit(cause))
+    }
+
+    /// Fails if the node had tokens and `config` has none, because each caller would be the owner.
+    pub(super) fn check_tokens(&self, config: &Config) -> io::Result<()> {
+        if !config.tokens.is_empty() || !RequiredFile::Config.marker(&self.state()).try_exists()? {
+            return Ok(());
         }
-        if RequiredFile::Config.confirmed_bytes(&state).map_err(unfit)?.is_some() {
-            warn(format_args!(
-                "`{}` has lost its tokens, so requests need none; restore it, or accept that with \
-                `node fsck --forget config`",
-                self.config_file().display()
-            ));
-        }
-        Ok(())
+        Err(io::Error::other(format!(
+            "this node had tokens, and `{}` has none; restore it from a backup, or run `node fsck \
+            --forget config` to start anew without tokens",
+            self.config_file().display()
+        )))
     }
 
     pub(super) fn unfit(&self, cause: io::Error) -> NodeError {

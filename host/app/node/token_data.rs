@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use anyhow::bail;
 use axum::extract::{Path, State};
 use axum::http::Method;
 use axum::routing::get;
@@ -13,7 +14,7 @@ use compute_interface::log::Routes as _;
 use compute_interface::operation::Operation;
 use compute_interface::problem::HttpProblem;
 use compute_jobs::job::Tenant;
-use compute_market::Market;
+use compute_market::{Account, Market};
 use compute_tasks::service::SliceService;
 use compute_tasks::tenant_data::TenantData;
 use serde::{Deserialize, Serialize};
@@ -37,7 +38,7 @@ pub struct TokenData {
     #[serde(flatten)]
     stored: TenantData,
     sessions: usize,
-    /// With its unit; `None` unless the token has an account with entries.
+    /// Of the account with the token's name, with its unit; `None` unless that has entries.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub balance: Option<String>,
 }
@@ -85,18 +86,23 @@ impl TokenData {
         (!counts.is_empty()).then(|| counts.join(", "))
     }
 
-    /// Says what a new token of this name gets.
-    pub fn inheritance(&self, name: &str) -> Vec<String> {
-        let of_stores = self.counts().map(|counts| {
-            format!(
-                "`{name}` inherits from an earlier token of this name: {counts}, with their \
-                outputs. For another holder, run `node token forget {name}`, and create it again"
-            )
-        });
-        let of_ledger = self.balance.as_ref().map(|balance| {
-            format!("`{name}` gets an account that has statements, and a balance of {balance}")
-        });
-        of_stores.into_iter().chain(of_ledger).collect()
+    /// Fails if a new token of this name would get the data of an earlier one.
+    pub fn check_new_token(&self, name: &str) -> anyhow::Result<()> {
+        let Some(counts) = self.counts() else { return Ok(()) };
+        bail!(
+            "a new token `{name}` would get the data of the earlier token of this name: {counts}; \
+            for the same holder, create it with --renew; for another, choose another name, or run \
+            `node token forget {name}` first"
+        )
+    }
+
+    /// Does the same for a new customer, who would also get the account of this name.
+    pub fn check_new_customer(&self, name: &str) -> anyhow::Result<()> {
+        let Some(balance) = &self.balance else { return self.check_new_token(name) };
+        bail!(
+            "the account `{name}` has statements, and a balance of {balance}; for the same \
+            customer, run `node token invite {name} --renew`; for another, choose another name"
+        )
     }
 }
 
@@ -108,10 +114,11 @@ impl TokenDataService {
     /// Reads the disk.
     pub fn data_of(&self, tenant: &Tenant) -> anyhow::Result<TokenData> {
         let with_unit = |balance| format!("{balance} {}", self.market.unit());
+        let account = Account::Buyer(tenant.token().unwrap_or_default().to_owned());
         Ok(TokenData {
             stored: self.slices.data_of(tenant)?,
             sessions: self.agents.count_sessions(tenant),
-            balance: self.market.balance_of(tenant).map(with_unit),
+            balance: self.market.balance_of(&account).map(with_unit),
         })
     }
 

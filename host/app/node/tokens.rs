@@ -15,29 +15,53 @@ use compute_interface::access::{Expiry, Permission, Secret};
 use super::DataDir;
 use crate::config::{Config, ConfigFile, TokenEntry, account_name};
 
+/// The holder of a token that is being added.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum TokenHolder {
+    New,
+    /// The holder of the earlier token of this name.
+    Same,
+}
+
 impl DataDir {
-    /// Adds a token to the config, in place of an expired one of its name.
-    pub(crate) fn add_token(&self, name: &str, entry: &TokenEntry) -> anyhow::Result<()> {
+    /// Adds a token to the config, in place of an expired one of its name. For the same holder, it
+    /// also replaces a valid one, and keeps its account, rate and policy.
+    pub(crate) fn add_token(
+        &self,
+        name: &str,
+        entry: &mut TokenEntry,
+        holder: TokenHolder,
+    ) -> anyhow::Result<()> {
         self.create()?;
         self.check_complete()?;
         let mut file = ConfigFile::lock(&self.config_file())?;
         let mut config = file.config()?;
         self.expire_revoked(&mut config)?;
-        if let Some(former) = config.tokens.get(name) {
-            ensure!(
-                former.expires.is_some_and(Expiry::has_passed),
-                "the token `{name}` exists; run `node token revoke {name}` first"
-            );
-            file.remove_token(name)?;
+        let former = config.tokens.remove(name);
+        match &former {
+            None => file.add_token(name, entry)?,
+            Some(former) if holder == TokenHolder::Same => {
+                entry.account = entry.account.take().or_else(|| former.account.clone());
+                file.renew_token(name, entry)?;
+            }
+            Some(former) => {
+                ensure!(
+                    former.expires.is_some_and(Expiry::has_passed),
+                    "the token `{name}` exists; choose another name, or add --renew to replace its \
+                    secret"
+                );
+                file.remove_token(name)?;
+                file.add_token(name, entry)?;
+            }
         }
-        file.add_token(name, entry)?;
         let config = file.config()?;
         file.save()?;
-        Ok(self.record_tokens(&config)?)
+        self.record_tokens(&config)?;
+        former.map_or(Ok(()), |former| self.record_revocation(&former.hash))
     }
 
     /// Adds a token that pays from the account of its name, and returns its secret.
-    pub(crate) fn add_customer(&self, name: &str) -> anyhow::Result<String> {
+    pub(crate) fn add_customer(&self, name: &str, holder: TokenHolder) -> anyhow::Result<String> {
         let account = Some(account_name(name).map_err(anyhow::Error::msg)?);
         ensure!(
             self.read_config()?.market.is_on(),
@@ -47,7 +71,7 @@ impl DataDir {
         let secret = Secret::generate()?;
         let permissions = [Permission::Run, Permission::Upload].into();
         let entry = TokenEntry::new(Secret::hash(secret.as_str()), permissions);
-        self.add_token(name, &TokenEntry { account, ..entry })?;
+        self.add_token(name, &mut TokenEntry { account, ..entry }, holder)?;
         Ok(secret.as_str().to_owned())
     }
 

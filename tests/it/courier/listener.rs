@@ -98,6 +98,7 @@ fn the_listener_has_no_other_route_whatever_the_tokens() {
     let anna = invited_by(&bob, "");
 
     bob.configure(&format!("listen = '{address}'"));
+    bob.here.run("fsck --forget config").output();
     node.signal(Signal::HUP);
     wait_until("the removal of the last token", || node.get("/metrics").status() == 200);
     check(&[]);

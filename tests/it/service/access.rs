@@ -66,7 +66,8 @@ fn a_token_is_limited_to_its_permissions_and_its_data() {
     let tokens =
         [("alice", "run upload"), ("bob", "run upload"), ("carol", "price"), ("dora", "admin")]
             .map(|(name, permissions)| token(name, permissions));
-    let node = TestNode::with_config(&tokens.each_ref().map(|(_, config)| &**config).join("\n"));
+    let config = tokens.each_ref().map(|(_, config)| &**config).join("\n");
+    let node = TestNode::with_config(&format!("[serve]\nisolate_tenants = false\n{config}"));
     let [alice, bob, carol, dora] = tokens.map(|(secret, _)| bearer(&secret));
     let request =
         |who: &str, line: &str, body: &[u8]| node.request(line, &[("authorization", who)], body);
@@ -200,7 +201,7 @@ fn a_public_address_needs_tokens_and_tls() {
 #[test]
 fn one_address_cannot_use_all_connections() {
     let here = Workplace::new();
-    let (secret, config) = token("alice", "run");
+    let (secret, config) = token("alice", "metrics");
     let tls = "[serve]\ntls_certificate = \"certificate.pem\"\ntls_key = \
     \"key.pem\"\nconnections_max = 8\n";
     here.config(format!("{tls}{config}"));

@@ -78,7 +78,7 @@ fn suspend_a_compiler(node: &TestNode) -> Option<Suspended> {
 
 #[test]
 fn one_token_cannot_fill_the_queue_for_compilers() {
-    let [greedy, modest] = ["greedy", "modest"].map(|name| token(name, "run upload"));
+    let [greedy, modest] = ["greedy", "modest"].map(|name| token(name, "run upload metrics"));
     let node = TestNode::with_config(&format!("[compute]\njobs = 1\n{}\n{}", greedy.1, modest.1));
     let (greedy, modest) = (bearer(&greedy.0), bearer(&modest.0));
     // The only compiler works for the greedy token, and does not finish.

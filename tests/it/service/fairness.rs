@@ -17,7 +17,8 @@ struct TwoTokens {
 
 impl TwoTokens {
     fn start(config: &str) -> Self {
-        let [greedy, modest] = ["greedy", "modest"].map(|name| token(name, "run upload price"));
+        let [greedy, modest] =
+            ["greedy", "modest"].map(|name| token(name, "run upload price metrics"));
         let node = TestNode::with_config(&format!("{config}\n{}\n{}", greedy.1, modest.1));
         Self { node, greedy: bearer(&greedy.0), modest: bearer(&modest.0) }
     }

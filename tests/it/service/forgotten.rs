@@ -44,7 +44,7 @@ fn files_with(here: &Workplace, text: &str) -> String {
 #[test]
 fn a_forgotten_token_leaves_no_byte() {
     for is_killed in [false, true] {
-        let mut node = TestNode::with_config("[serve]\nisolate_tenants = true\n");
+        let mut node = TestNode::with_config("");
         let here = node.here.clone();
         let [former, other] =
             ["shop", "cafe"].map(|it| new_bearer(&here, &format!("{it} {PERMISSIONS}")));
@@ -57,14 +57,20 @@ fn a_forgotten_token_leaves_no_byte() {
             node.child.wait().unwrap();
         }
         here.run("token revoke shop").output();
-        let create = || here.run(&format!("token new shop {PERMISSIONS} --save"));
-        let heir = create();
-        assert!(heir.stderr.contains("5 tasks, ") && heir.stderr.contains("2 modules"), "{heir:?}");
+        let create = |options| here.run(&format!("token new shop {PERMISSIONS} {options}"));
+        for options in ["", "--save"] {
+            let refused = create(options);
+            refused.is_error("5 tasks, ");
+            assert!(refused.stderr.contains("2 modules") && refused.stdout.is_empty());
+        }
+        assert!(!here.run("token list").output().contains("shop"));
+        let heir = create("--save --renew");
+        assert_eq!(heir.code, 0);
         let counted = here.run("token forget shop --dry-run --json").json();
         assert_eq!(here.run("token forget shop --json").json(), counted);
         assert_eq!(files_with(&here, "of-the-shop"), "");
 
-        let new = create();
+        let new = create("--save");
         assert!(new.code == 0 && !new.stderr.contains("warning"), "{new:?}");
         node = if is_killed { TestNode::start_in(&here) } else { node };
         let bearer = |secret: &str| format!("Bearer {}", secret.trim());
@@ -91,5 +97,8 @@ fn the_ledger_outlasts_a_forgotten_customer() {
     let (before, here) = (seller.balances(), &seller.node.here);
     assert_eq!(here.run("token forget till").output(), "removed 1 proof of till\n");
     assert_eq!(seller.balances(), before);
-    assert!(here.run("token invite shop").stderr.contains("a balance of 4.9"));
+    here.run("token invite shop").is_error("a balance of 4.9");
+    let invited = seller.send_as_staff("POST /page/invitation?name=shop&url=http://localhost", "");
+    assert!(invited.status() == 422 && invited.text().contains("--renew"), "{invited:?}");
+    assert_eq!(here.run("token invite shop --renew").code, 0);
 }

@@ -45,7 +45,8 @@ fn a_client_calls_a_handler_and_verifies_the_response() {
 #[test]
 fn a_handler_needs_the_permission_and_sees_no_credentials() {
     let ((runner, first), (uploader, second)) = (token("runner", "run"), token("author", "upload"));
-    let node = TestNode::with_config(&format!("{first}\n{second}"));
+    let node =
+        TestNode::with_config(&format!("[serve]\nisolate_tenants = false\n{first}\n{second}"));
     let (runner, uploader) = (bearer(&runner), bearer(&uploader));
     let (module, upload) = (answering("HTTP/1.1 200 \r\n\r\n"), [("authorization", &*uploader)]);
     node.request("POST /v1/modules?name=echo", &upload, module.as_bytes());

@@ -2,7 +2,7 @@
 
 use super::access::{bearer, token};
 use crate::support::TestNode;
-use crate::support::fixtures::{COPY, FAILING};
+use crate::support::fixtures::{COPY, ENDLESS, FAILING};
 use crate::support::http::Message;
 
 pub struct Tenants {
@@ -19,7 +19,8 @@ impl Tenants {
         let tokens = [("alice", "run upload"), ("bob", "run upload"), ("root", "admin")];
         let tokens = tokens.map(|(name, permissions)| token(name, permissions));
         let config: String = tokens.iter().map(|(_, config)| config.as_str()).collect();
-        let config = format!("[serve]\nisolate_tenants = {is_isolated}\n{config}");
+        let setting = if is_isolated { "" } else { "isolate_tenants = false" };
+        let config = format!("[serve]\n{setting}\n{config}");
         Self { node: TestNode::with_config(&config), secrets: tokens.map(|(secret, _)| secret) }
     }
 
@@ -32,6 +33,13 @@ impl Tenants {
         let added = self.send(who, &format!("POST /v1/modules?name={name}"), module);
         assert!(added.status() < 300, "{added:?}");
         added.json()["digest"].as_str().unwrap().to_owned()
+    }
+
+    fn restart(self, is_isolated: bool) -> Self {
+        let config = std::fs::read_to_string(self.node.here.path("node-data/config.toml")).unwrap();
+        let tokens = &config[config.find("[tokens").unwrap()..];
+        self.node.here.config(format!("[serve]\nisolate_tenants = {is_isolated}\n{tokens}"));
+        Self { node: self.node.kill_and_restart(), ..self }
     }
 
     /// Returns everything that `who` can read without naming a module.
@@ -93,4 +101,33 @@ fn an_isolated_token_runs_the_modules_of_the_owner() {
     assert_eq!(tenants.node.here.run("compute module add copy.wat --name offered").code, 0);
     assert_eq!(tenants.send(BOB, "POST /v1/slices?module=offered", "data").status(), 200);
     assert_eq!(tenants.send(BOB, "DELETE /v1/modules/offered", "").status(), 403);
+}
+
+#[test]
+fn a_name_follows_its_uploads_after_a_change_of_isolation() {
+    for was_isolated in [false, true] {
+        let tenants = Tenants::new(was_isolated);
+        let first = tenants.add(ALICE, "app", COPY);
+        let tenants = tenants.restart(!was_isolated);
+        assert_eq!(tenants.send(ALICE, "POST /v1/slices?module=app", "data").status(), 200);
+        let shown = |who| tenants.send(who, "GET /v1/modules/app", "").json();
+        for module in [FAILING, ENDLESS] {
+            let digest = tenants.add(ALICE, "app", module);
+            assert_eq!([&shown(ALICE)["digest"], &shown(ADMIN)["digest"]], [&digest; 2]);
+            assert_eq!(shown(BOB)["digest"] == digest, was_isolated);
+        }
+        assert_eq!(shown(ALICE)["earlier"][1]["digest"] == first, !was_isolated);
+    }
+}
+
+#[test]
+fn the_permission_metrics_opens_only_the_metrics() {
+    let [(scraper, first), (runner, second)] = [token("a", "metrics"), token("b", "run price")];
+    let node = TestNode::with_config(&format!("{first}\n{second}"));
+    let status =
+        |secret, line| node.request(line, &[("authorization", &bearer(secret))], b"").status();
+    assert_eq!([&scraper, &runner].map(|it| status(it, "GET /metrics")), [200, 403]);
+    for line in ["GET /v1/modules", "GET /v1/runs"] {
+        assert_eq!(status(&scraper, line), 403, "{line}");
+    }
 }

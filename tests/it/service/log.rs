@@ -55,12 +55,6 @@ fn the_log_links_a_request_to_its_proof() {
     });
     assert_eq!(logged["span"], span, "the log has neither the query nor the secret");
 
-    assert_eq!(
-        node.request("GET /metrics", &headers, b"").status(),
-        200,
-        "any token may read the metrics"
-    );
-
     let later =
         [("authorization", &*bearer), ("x-request-id", "later"), ("prefer", "respond-async")];
     let task = node.request("POST /v1/slices?workload=transcode&id=two", &later, b"a slice").json()

@@ -233,7 +233,7 @@ fn a_flood_of_names_creates_no_new_time_series() {
 /// token that the node refuses.
 #[test]
 fn the_metrics_show_the_usage_and_refusals_of_each_token() {
-    let ((alice, first), (bob, second)) = (token("alice", "run"), token("bob", "run"));
+    let ((alice, first), (bob, second)) = (token("alice", "run"), token("bob", "run metrics"));
     let node = TestNode::with_config(&format!(
         "{first}\nrequests_per_second = 2\n{second}\n[limits]\ngas = 1000000000000000\n"
     ));

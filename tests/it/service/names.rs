@@ -10,7 +10,7 @@ const LOG: &str = "no such column";
 #[test]
 fn a_token_cannot_replace_a_program_of_the_owner() {
     let (secret, config) = token("client", "upload");
-    let node = TestNode::with_config(&config);
+    let node = TestNode::with_config(&format!("[serve]\nisolate_tenants = false\n{config}"));
     let here = &node.here;
     for name in ["python", "quickjs", "image", "copy.wat", "other"] {
         let line = format!("POST /v1/modules?name={name}");

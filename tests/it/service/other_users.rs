@@ -3,9 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::support::node::SERVE;
-use crate::support::{TestNode, Workplace, require, root, wait_until};
-
-const WARNING: &str = "another account of this machine";
+use crate::support::{TestNode, Workplace, require, root};
 
 /// These tell nothing about the owner's data, or need a peer's signature.
 const PUBLIC: [&str; 6] = [
@@ -52,22 +50,19 @@ fn another_account_gets_no_page_and_no_private_route() {
     if !require("root") {
         return;
     }
-    for (option, setting) in [(None, false), (Some("--private"), false), (None, true)] {
-        let is_private = option.is_some() || setting;
+    let open = "private = false";
+    for (option, setting) in [(None, ""), (Some("--private"), open), (None, open)] {
+        let is_private = option.is_some() || setting != open;
         let here = Workplace::new();
-        here.config(format!("[serve]\nprivate = {setting}\n"));
+        here.config(format!("[serve]\n{setting}\n"));
         let node = TestNode::spawn(&here, here.command(SERVE.into_iter().chain(option)));
         let (api, pages) = (api_routes(&node), page_routes());
         assert!(api.len() > 50 && pages.len() > 30);
         assert!(api.union(&pages).all(|line| !is_refused(&node, line, 0)));
-        assert!(!node.has_logged(WARNING));
         for line in api.union(&pages) {
             let is_public = PUBLIC.contains(&line.split_once(' ').unwrap().1);
             let expected = !is_public && (is_private || pages.contains(line));
             assert_eq!(is_refused(&node, line, 54_321), expected, "{line}");
         }
-        wait_until("the warning", || is_private || node.has_logged(WARNING));
-        let warnings = node.log().iter().filter(|line| line.contains(WARNING)).count();
-        assert_eq!(warnings, usize::from(!is_private));
     }
 }

@@ -33,21 +33,55 @@ fn a_saved_token_works_until_it_is_revoked() {
 }
 
 #[test]
-fn shared_modules_and_ignored_settings_are_told() {
+fn a_setting_that_a_reload_ignores_is_told() {
     let node = TestNode::with_config("[serve]\n");
     let here = &node.here;
-    let told = |name: &str, permission: &str| {
-        let ran = here.run(&format!("token new {name} --permission {permission} --save"));
-        ["each other's modules", "ignores the change of `serve.isolate_tenants`;"]
-            .map(|text| ran.stderr.contains(text))
+    let is_told = |name: &str| {
+        let ran = here.run(&format!("token new {name} --permission run --save"));
+        ran.stderr.contains("ignores the change of `serve.isolate_tenants`;")
     };
-    assert_eq!(told("a", "upload"), [false, false]);
-    assert_eq!(told("b", "courier"), [false, false]);
-    assert_eq!(told("c", "upload"), [true, false]);
+    assert!(!is_told("a"));
     let config = std::fs::read_to_string(here.path("node-data/config.toml")).unwrap();
-    here.config(config.replace("[serve]", "[serve]\nisolate_tenants = true"));
-    assert_eq!(told("d", "upload"), [false, true]);
+    here.config(config.replace("[serve]", "[serve]\nisolate_tenants = false"));
+    assert!(is_told("b"));
     wait_until("the warning of the reload", || node.has_logged("`serve.isolate_tenants`"));
+}
+
+#[test]
+fn a_renewed_token_keeps_its_data_and_its_settings() {
+    let (former, entry) = token("ci", "run");
+    let by_hand = "account = 'lab'\nrequests_per_second = 77\n[tokens.ci.policy]\nhere = true\n";
+    let config = format!("{entry}\n{by_hand}");
+    let node = TestNode::with_config(&config);
+    let task = node.submit(&[("authorization", &bearer(&former))], "workload=transcode", b"1");
+    let renewed = node.here.run("token new ci --permission run --renew --save").stdout;
+    let status = |node: &TestNode, secret: &str| {
+        let bearer = bearer(secret.trim());
+        node.request(&format!("GET {task}"), &[("authorization", &bearer)], b"").status()
+    };
+    assert_eq!([&former, &renewed].map(|it| status(&node, it)), [401, 200]);
+    let saved = std::fs::read_to_string(node.here.path("node-data/config.toml")).unwrap();
+    for kept in ["account = \"lab\"", "requests_per_second = 77", "policy = { here = true }"] {
+        assert!(saved.contains(kept), "{saved}");
+    }
+    node.here.config(&config);
+    assert_eq!(status(&node.kill_and_restart(), &former), 401, "a restored config revives none");
+}
+
+#[test]
+fn a_config_that_has_lost_its_tokens_opens_nothing() {
+    let node = TestNode::with_config(&token("alice", "run").1);
+    let here = node.here.clone();
+    here.config("[serve]\n");
+    node.signal(rustix::process::Signal::HUP);
+    wait_until("the refusal of the reload", || node.has_logged("fsck --forget config"));
+    assert_eq!(node.get("/v1/runs?token=alice").status(), 401);
+    assert_eq!(node.stop(), 0);
+    let checked = here.run("fsck");
+    assert!(checked.code == 1 && checked.stderr.contains("this node had tokens"), "{checked:?}");
+    here.run("serve --listen 127.0.0.1:0").is_error("fsck --forget config");
+    here.run("fsck --forget config").output();
+    assert_eq!(TestNode::start_in(&here).get("/v1/runs").status(), 200);
 }
 
 #[test]

@@ -320,8 +320,8 @@ fn a_form_has_the_options_before_the_video() {
 
 #[test]
 fn each_token_has_its_own_videos_and_a_share() {
-    let [alice, bob, carol] =
-        [("alice", "run"), ("bob", "run"), ("carol", "price")].map(|(name, it)| token(name, it));
+    let [alice, bob, carol] = [("alice", "run metrics"), ("bob", "run"), ("carol", "price")]
+        .map(|(name, it)| token(name, it));
     let limits = "[videos]\nentries_max = 10\nbytes_max = 1000000\nfinished_max = 2\n";
     let node = TestNode::with_config(&format!("{limits}{}\n{}\n{}", alice.1, bob.1, carol.1));
     let [alice, bob, carol] = [alice, bob, carol].map(|(secret, _)| bearer(&secret));

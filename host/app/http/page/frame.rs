@@ -1,5 +1,6 @@
 //! HTML frame of all pages: the document, its header with the navigation, and its footer.
 
+use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::page::Document;
 use maud::{DOCTYPE, Markup, html};
@@ -46,7 +47,9 @@ pub fn frame(state: &AppState, caller: &Caller, page: UiPage, document: &Documen
                 footer {
                     "compute-node " (env!("CARGO_PKG_VERSION"))
                     " · " a href={ (root) "verify" } { "Check a proof" }
-                    " · " a href={ (root) "metrics" } { "Metrics" }
+                    @if !caller.is_isolated() || caller.may(Permission::Metrics) {
+                        " · " a href={ (root) "metrics" } { "Metrics" }
+                    }
                     " · " a href={ (root) "readyz" } { "Readiness" }
                 }
             }

@@ -44,13 +44,9 @@ pub async fn invite(
     let invited = state.pools.on_disk(&caller.tenant, move || {
         let url = RemoteRecord::new(&url, key)?.url;
         let name = name.trim();
+        stores.data_of(&name.parse()?)?.check_new_customer(name)?;
         let link = Invitation { url, key, token: invite(name)? }.link(Invitee::Customer);
-        // The link is shown only once, so no error may replace it.
-        let warnings = match stores.data_of(&name.parse()?) {
-            Ok(data) => data.inheritance(name),
-            Err(error) => vec![format!("cannot tell what `{name}` inherits: {error}")],
-        };
-        anyhow::Ok(json!({ "link": link, "warnings": warnings }))
+        anyhow::Ok(json!({ "link": link }))
     });
     invited.await?.map(Json).map_err(|error| HttpProblem::malformed(format!("{error:#}")))
 }

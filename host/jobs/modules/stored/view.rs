@@ -23,18 +23,25 @@ pub struct ModuleView<'a> {
 }
 
 impl ModuleView<'_> {
-    /// Returns the name under which the store keeps a name that the caller sets.
+    /// Returns the name under which the store keeps a name that the caller sets. A name that the
+    /// caller has set without isolation stays one name, with its history.
     pub fn name_to_store(&self, name: &ModuleName) -> ModuleName {
-        if self.is_isolated { name.private_to(self.tenant) } else { name.clone() }
+        if !self.is_isolated {
+            return name.clone();
+        }
+        let private = name.private_to(self.tenant);
+        if self.owns(name) && !self.owns(&private) { name.clone() } else { private }
     }
 
     /// Returns the store's key for a key of the caller, and the digest of its module. The caller's
-    /// private name takes precedence.
+    /// private name takes precedence, unless its uploads move a public one.
     pub fn resolve(&self, key: &ModuleKey) -> Result<(ModuleKey, Digest), StoredError> {
         if let ModuleKey::Name(name) = key {
             let private = ModuleKey::Name(name.private_to(self.tenant));
             match self.stored.find(&private) {
-                Ok(digest) if private != *key => return Ok((private, digest)),
+                Ok(digest) if private != *key && (self.is_isolated || !self.owns(name)) => {
+                    return Ok((private, digest));
+                }
                 Ok(_) | Err(StoredError::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -92,6 +99,12 @@ impl ModuleView<'_> {
             Ok((modules.into_iter().take(max).map(named).collect(), totals))
         })?;
         Ok((Page::of(newest, max, |digest| self.record(digest))?.modules, totals))
+    }
+
+    fn owns(&self, name: &ModuleName) -> bool {
+        let is_own =
+            |index: &ModuleIndex| index.named(name).is_some_and(|it| it.by == *self.tenant);
+        self.stored.read_index(is_own).unwrap_or(false)
     }
 
     fn names(&self, index: &ModuleIndex, module: &Module) -> Vec<ModuleName> {

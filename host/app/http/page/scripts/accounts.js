@@ -121,18 +121,14 @@ async function transfer(form) {
 async function invite(form) {
   const query = new URLSearchParams({ name: fieldsOf(form).name, url: at('/') });
   const response = await request(`/page/invitation?${query}`, { method: 'POST' });
-  /** @type {{link: string, warnings: string[]}} */
-  const { link, warnings } = await response.json();
+  /** @type {{link: string}} */
+  const { link } = await response.json();
   form.reset();
   await refreshPage().catch(() => {});
   const hint =
     'Send this link to the customer. It is secret, shown only once, and works in a browser and for the command “remote add”.';
   await ask(
-    [
-      ...warnings.map((warning) => element('p', { className: 'bad' }, `${warning}.`)),
-      element('p', {}, hint),
-      element('code', { id: 'invitation', className: 'long' }, link),
-    ],
+    [element('p', {}, hint), element('code', { id: 'invitation', className: 'long' }, link)],
     'Done',
   );
 }
