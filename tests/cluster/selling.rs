@@ -254,7 +254,7 @@ async fn a_withdrawn_reduce_job_can_be_disputed_from_its_downloads() {
         buyer.file("book.proof", get(path("proof")).body);
         buyer.file("book", book);
         buyer.file("copy.wat", COPY);
-        let invitation = succeeds(&seller.node.here, "token invite shop").stdout;
+        let invitation = succeeds(&seller.node.here, "token invite shop --renew").stdout;
         succeeds(&buyer, &format!("remote add studio {}", invitation.trim()));
         succeeds(&buyer, "account dispute book.proof book --module copy.wat --on studio");
         assert_eq!(seller.figure("balance"), money("10"), "{:?}", seller.kinds());
