@@ -232,8 +232,8 @@ fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
     let in_node = told.flatten();
     let recorded = in_node.as_ref().map_or(Ok(()), record).and(recorded);
     let is_removed = removed.is_ok();
-    match (removed, recorded) {
-        (Ok(()), Ok(())) => {}
+    match (removed, &recorded) {
+        (Ok(()), _) => {}
         (Err(error), _) if in_config.is_empty() && in_node.is_none() => {
             bail!(NothingRevoked(error))
         }
@@ -244,7 +244,6 @@ fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
             "warning",
             &format_args!("{error:#}; the config is unchanged, but the revocation is permanent"),
         ),
-        (Ok(()), Err(cause)) => print_error("warning", &format_args!("{cause:#}")),
     }
     // An unchanged config may be half written, so a node that was told does not load it.
     if is_removed || told.is_none() {
@@ -253,7 +252,7 @@ fn revoke(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
             reloaded => _ = reloaded?,
         }
     }
-    Ok(())
+    recorded.context("the token is removed, but a restored config would bring it back")
 }
 
 #[derive(Debug, thiserror::Error)]

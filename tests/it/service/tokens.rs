@@ -145,6 +145,15 @@ fn a_revocation_outlasts_a_syntax_error_and_its_repair() {
 }
 
 #[test]
+fn a_revocation_that_is_not_recorded_fails() {
+    let (leaked, of_leaked) = token("leaked", "run");
+    let node = TestNode::with_config(&format!("{of_leaked}\n{}", token("kept", "run").1));
+    std::os::unix::fs::symlink("missing", node.here.path("node-data/state/revoked")).unwrap();
+    node.here.run("token revoke leaked").is_error("a restored config would bring it back");
+    assert_eq!(status(&node, &leaked), 401);
+}
+
+#[test]
 fn without_a_node_a_token_is_revoked_in_a_broken_config() {
     let (_, leaked) = token("leaked", "run");
     let (_, kept) = token("kept", "run");
