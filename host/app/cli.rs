@@ -249,7 +249,7 @@ pub fn main() -> ExitCode {
     };
     let end = end.unwrap_or_else(|error| {
         if is_broken_pipe(&error) {
-            return ExitStatus::Done;
+            return ExitStatus::ClosedPipe;
         }
         print_error("error", &format_args!("{error:#}"));
         detached.iter().for_each(DetachedValue::print_hint);

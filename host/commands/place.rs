@@ -60,7 +60,7 @@ impl<A: Args, P: Args + Into<RemoteOptions>> Placed<A, P> {
 /// Prints an error as the program would at its end, so that the cost is the last line.
 fn failed(error: &anyhow::Error) -> ExitStatus {
     if is_broken_pipe(error) {
-        return ExitStatus::Done;
+        return ExitStatus::ClosedPipe;
     }
     print_error("error", &format_args!("{error:#}"));
     ExitStatus::Error

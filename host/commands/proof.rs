@@ -27,6 +27,7 @@ use crate::verdict::colored;
 use compute_agents::{Journal, OutsideChange, notebook_of};
 use compute_base::key::KeyOwner;
 use compute_base::time::timestamp;
+use compute_interface::terminal::is_broken_pipe;
 use compute_layout::{PartRole, Verdict};
 use compute_proof::{Claim, SliceProof};
 use compute_remote::Session;
@@ -271,6 +272,9 @@ fn validate(
     let mut worst = ExitStatus::Done;
     for path in files {
         let status = read_each(path, None, session, &mut each).or_else(|error| {
+            if is_broken_pipe(&error) {
+                return Err(error);
+            }
             let signed = Err(std::io::Error::other(format!("{error:#}")));
             each(ReadResult { name: &path.to_string_lossy(), is_one_of_many: false, signed })
         });

@@ -25,6 +25,8 @@ pub enum ExitStatus {
     Error = 2,
     /// 128 plus the number of the signal, as in shells.
     Interrupted = 130,
+    /// The reader of the output has left, so the command has stopped, as by `SIGPIPE`.
+    ClosedPipe = 141,
 }
 
 impl From<ExitStatus> for ExitCode {

@@ -15,7 +15,7 @@ use compute_files::assets::read_asset;
 use compute_files::tree::{self, PackedTree};
 use compute_files::{BatchProgress, Spool, TreeFilter};
 use compute_interface::client::NodeClient;
-use compute_interface::terminal::{ExitStatus, interrupted, is_broken_pipe};
+use compute_interface::terminal::{ExitStatus, interrupted};
 use compute_jobs::job::{BuiltInModule, LimitsChoice, PolicyChoice};
 use compute_runner::batch::{
     AssetSource, BatchFile, BatchPart, BatchRequest, GuestSource, SliceReport,
@@ -354,19 +354,14 @@ async fn follow(
                 return Ok(ExitStatus::Interrupted);
             }
             part = parts.next() => {
-                let reported = match (part.transpose()?, files.peek()) {
-                    (Some(BatchPart::Written(output)), _) => reporter.written(&output),
+                match (part.transpose()?, files.peek()) {
+                    (Some(BatchPart::Written(output)), _) => reporter.written(&output)?,
                     (Some(BatchPart::Ended(result)), Some(file)) => {
-                        let reported = reporter.report(file, result);
+                        reporter.report(file, result)?;
                         files.next();
-                        reported
                     }
                     (None, Some(_)) => anyhow::bail!(ENDED_EARLY),
                     (_, None) => break,
-                };
-                match reported {
-                    Err(error) if is_broken_pipe(&error) => break,
-                    reported => reported?,
                 }
             }
             _ = ticks.tick() => reporter.progress(progress()),

@@ -1,5 +1,6 @@
 //! `node run` and related commands when everything succeeds.
 
+mod closed_pipes;
 mod detached;
 mod help;
 mod limits;

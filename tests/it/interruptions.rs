@@ -131,22 +131,19 @@ fn a_command_with_an_unread_output_can_be_interrupted() {
 
 /// The reader of the output may stop early: `node run in | head -1`.
 #[test]
-fn a_closed_output_pipe_is_no_error() {
+fn a_closed_output_pipe_ends_a_command_silently() {
     let here = Workplace::new();
     here.file("transcode.slice", "a slice");
     let mut node = here.command(["compute", "run", "transcode.slice"]);
     let mut node = node.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(node.stdout.take());
-    Ran::from(node.wait_with_output().unwrap()).is(0, "", "");
+    Ran::from(node.wait_with_output().unwrap()).is(141, "", "");
 
     let mut node = here.command(["compute", "run", "transcode-missing.slice", "transcode.slice"]);
     let mut node = node.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     drop(node.stdout.take());
-    assert_eq!(
-        Ran::from(node.wait_with_output().unwrap()).code,
-        2,
-        "exit code of the earlier error"
-    );
+    let ran = Ran::from(node.wait_with_output().unwrap());
+    assert!(ran.code == 141 && ran.stderr.contains("transcode-missing.slice"), "{ran:?}");
 }
 
 /// `script` gives the node a terminal.

@@ -172,11 +172,10 @@ pub(super) fn run(
                 let reduce = reduce.as_ref().filter(|_| requests.reduce_as_tree.is_none());
                 map.into_iter().chain(reduce).for_each(|it| note_lost_files(it, &mut samples));
             }
-            let ran = command.run(job, &requests, &mut samples).await;
-            if ran.as_ref().is_err_and(is_broken_pipe) {
-                break;
-            }
-            end = end.max(ran.or_else(|error| command.report_error(job, &error))?);
+            end = end.max(match command.run(job, &requests, &mut samples).await {
+                Err(error) if !is_broken_pipe(&error) => command.report_error(job, &error)?,
+                ran => ran?,
+            });
         }
         Ok(end)
     };

@@ -211,7 +211,7 @@ fn outside_summary(changes: &[OutsideChange]) -> String {
     }
 }
 
-/// Prints to standard output. A reader that has left must not end the command with exit code 0.
+/// Prints to standard output. The check goes on without a reader, so the exit code is the verdict.
 pub fn print_verdict_text(text: &str) -> anyhow::Result<()> {
     match print(text.as_bytes()) {
         Err(error) if is_broken_pipe(&error) => Ok(()),

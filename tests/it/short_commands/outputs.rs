@@ -42,6 +42,9 @@ fn a_pipe_gets_the_exact_bytes_from_any_node() {
     let (url, key) = (node.url(), here.public_key());
     here.run(&format!("remote add far {url} --key {key} --token-file token --data-dir buyer"));
     check("--on far --data-dir buyer");
+    let mut unread = here.command("run copy.wat noise --on far --data-dir buyer".split(' '));
+    unread.stdout(std::io::pipe().unwrap().1);
+    assert_eq!(Ran::of(unread).code, 141);
     here.run("module upload copy.wat --on far --data-dir buyer").output();
     assert_eq!(here.run("run copy data.txt --out - --on far --data-dir buyer").stdout, TEXT);
     assert!(!here.path("-").exists());
@@ -104,7 +107,7 @@ fn a_split_job_prints_its_result() {
 }
 
 #[test]
-fn a_closed_pipe_is_no_error_but_a_full_disk_is() {
+fn a_closed_pipe_ends_silently_but_a_full_disk_is_an_error() {
     let here = workplace();
     for split in ["", "--split 40"] {
         let run = |stdout: Stdio| {
@@ -113,7 +116,7 @@ fn a_closed_pipe_is_no_error_but_a_full_disk_is() {
         };
         let (_, writer) = std::io::pipe().unwrap();
         let closed = run(writer.into());
-        assert!(closed.code == 0 && !closed.stderr.contains("error"), "{closed:?}");
+        assert!(closed.code == 141 && !closed.stderr.contains("error"), "{closed:?}");
         let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
         run(full.into()).is_error("cannot write to standard output");
     }
