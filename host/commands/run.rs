@@ -4,6 +4,7 @@ mod lines;
 mod output;
 mod first_path;
 mod backtraces;
+mod standard_input;
 mod reporter;
 mod split;
 
@@ -81,7 +82,8 @@ fn with_short_forms(arg: Arg) -> Arg {
 pub struct RunArgs {
     /// The program (.wasm, .wat, .py, .js or a stored module), unless an option names it. Then
     /// slices (`-` is standard input), or directories: all files below them whose names end in
-    /// `.slice`; if there are none and the guest is named, all visible files
+    /// `.slice`; if there are none and the guest is named, all visible files [default: a redirected
+    /// standard input]
     #[arg(required_unless_present_any = ["files_from", "files0_from", "python", "javascript"])]
     #[arg(value_name = "FILE|DIR")]
     paths: Vec<PathBuf>,
@@ -301,6 +303,11 @@ fn run_slices(
     }
     let result_files = args.out.as_ref().map(|out| result_files(out, args, &step, files, session));
     let result_files = result_files.transpose()?;
+    let has_no_input = args.paths.is_empty() && !args.lists.is_given();
+    if has_no_input && standard_input::is_slice(&step, &request, session) {
+        let copy = spool.copy_of(Path::new("-"), session.node.config()?.slice_bytes_max)?;
+        request.files[0].copy = copy.map(Binary::of_path);
+    }
     // An earlier output counts only by a proof of this node.
     if let Some(results) = &result_files
         && session.remote.is_none()

@@ -2,13 +2,12 @@
 
 mod outputs;
 mod repeats;
-
-use std::process::Stdio;
+mod standard_input;
 
 use compute_host::digest::Digest;
 
 use crate::support::fixtures::{COPY, returning, returning_wasm};
-use crate::support::{Ran, Workplace, blake3};
+use crate::support::{Workplace, blake3};
 
 const TEXT: &str = "seven geese\n";
 const ONCE: &str = "--engines wasmi --runs 1 --jobs 1";
@@ -41,9 +40,6 @@ fn a_first_path_that_is_a_module_is_the_program() {
         assert_eq!(here.run(&format!("run {paths} --out -")).output(), TEXT, "{paths}");
     }
     here.run("run bare").is(0, &format!("{}  bare\n", blake3("")), "");
-    let mut piped = here.command(["run", "bare"]);
-    piped.stdin(Stdio::piped());
-    assert!(Ran::of(piped).stderr.contains("`-` names standard input"));
     for (paths, why) in [
         ("data.txt copy.wat", "name it first"),
         ("missing.wasm data.txt", "nor a file `missing.wasm`"),

@@ -107,7 +107,7 @@ impl BacktracePrinter {
         if must_be_quick && !is_backtrace_quick(guest.wasm(), result.proof.claim().gas()) {
             bail!(SLOW);
         }
-        let assets = request.assets.iter().map(|(name, source)| self.asset(name, source));
+        let assets = request.assets.iter().map(|(name, it)| read_source(name, it, &self.runtimes));
         let environment = request.world.environment.clone();
         let settings = RunSettings {
             args: request.args.0[..].into(),
@@ -128,17 +128,18 @@ impl BacktracePrinter {
         }
         Ok(lines)
     }
+}
 
-    fn asset(&self, name: &str, source: &AssetSource) -> anyhow::Result<Asset> {
-        let path = match source {
-            AssetSource::Inline(bytes) => return Ok(Asset::new(&bytes.0[..])),
-            AssetSource::OnRemote(_) => bail!("only the remote has the asset `{name}`"),
-            AssetSource::File(path) => path.clone().into_path(),
-        };
-        match self.runtimes.asset_at(&path) {
-            Some(tree) => Ok(tree),
-            None => open_asset(name, &path),
-        }
+/// Returns an asset of a request, for a run on this machine.
+pub fn read_source(name: &str, source: &AssetSource, runtimes: &Runtimes) -> anyhow::Result<Asset> {
+    let path = match source {
+        AssetSource::Inline(bytes) => return Ok(Asset::new(&bytes.0[..])),
+        AssetSource::OnRemote(_) => bail!("only the remote has the asset `{name}`"),
+        AssetSource::File(path) => path.clone().into_path(),
+    };
+    match runtimes.asset_at(&path) {
+        Some(tree) => Ok(tree),
+        None => open_asset(name, &path),
     }
 }
 

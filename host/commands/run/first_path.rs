@@ -1,6 +1,5 @@
 //! The first path of `node run` as its program.
 
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
@@ -49,15 +48,10 @@ impl RunArgs {
             ProgramLanguage::Python => self.python = Some(first),
             ProgramLanguage::JavaScript => self.javascript = Some(first),
         }
-        match self.paths.first() {
-            Some(second) if ProgramLanguage::of(second) == Some(language) => {
-                note_slice(second, "only the first path is a program");
-            }
-            None if !self.lists.is_given() && is_stdin_redirected() => {
-                let warning = "no input is named, so the slice is empty; `-` names standard input";
-                print_error("warning", &warning);
-            }
-            _ => {}
+        if let Some(second) = self.paths.first()
+            && ProgramLanguage::of(second) == Some(language)
+        {
+            note_slice(second, "only the first path is a program");
         }
         Ok(())
     }
@@ -90,8 +84,4 @@ fn language_of(path: &Path, session: &Session) -> anyhow::Result<Option<ProgramL
 
 fn note_slice(path: &Path, why: &str) {
     print_error("note", &format_args!("`{}` is taken as a slice: {why}", path.display()));
-}
-
-fn is_stdin_redirected() -> bool {
-    std::fs::metadata("/proc/self/fd/0").is_ok_and(|it| it.is_file() || it.file_type().is_fifo())
 }
