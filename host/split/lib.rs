@@ -39,4 +39,4 @@ pub use self::records::{RecordFormat, RecordRule, RuleChoice};
 pub use self::routes::SplitApi;
 pub use self::sample::NO_SAMPLE;
 pub use self::status::SplitService;
-pub use self::warnings::{is_text, output_warnings};
+pub use self::warnings::{HeaderEvidence, is_text, output_warnings};

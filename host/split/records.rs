@@ -108,6 +108,11 @@ pub struct RuleChoice {
 }
 
 impl RuleChoice {
+    /// Returns whether the user has stated anything, and so answers for the cut.
+    pub const fn is_stated(self) -> bool {
+        self.records.is_some() || self.header_lines.is_some()
+    }
+
     /// Returns the rule for a file, whatever its content.
     pub fn by_name(self, name: &str) -> RecordRule {
         let format = self.records.unwrap_or_else(|| RecordFormat::of(Path::new(name)));

@@ -16,7 +16,7 @@ use crate::proof::LENGTHS_ASSET;
 use crate::records::RuleChoice;
 use crate::sample::NO_SAMPLE;
 use crate::tasks::NOTES_BYTES_MAX;
-use crate::warnings::output_warnings;
+use crate::warnings::{HeaderEvidence, output_warnings};
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_interface::problem::HttpProblem;
@@ -95,11 +95,11 @@ impl CutChoice {
                 Ok(check_bytes(bytes)?)
             })?;
             let path = content.as_ref().map_or(source, |it| it.file.path()).to_owned();
-            let rule = Some(self.rule.by_name(INPUT_NAME));
+            let rule = Some(self.rule.by_content(INPUT_NAME, &path)?);
             let input = SplitInput { name: INPUT_NAME.to_owned(), path, guest_name: None, rule };
             let cut = CutInputs::of(vec![input], self.part_bytes)?;
             let summary = cut.summary(0)?;
-            let mut warnings = cut.warnings(self.rule)?;
+            let mut warnings = cut.check(self.rule, HeaderEvidence::None)?;
             warnings.extend(content.as_ref().and_then(|it| it.warning(INPUT_NAME)));
             anyhow::Ok(CutUpload { cut: cut.into(), _content: content, summary, warnings })
         };

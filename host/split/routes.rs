@@ -74,7 +74,7 @@ struct StepsQuery {
     /// Most bytes of a part; only a single longer record exceeds it.
     #[param(minimum = 1, maximum = 9_223_372_036_854_775_807_u64)]
     split_bytes: u64,
-    /// How the input is cut; by default into lines.
+    /// How the input is cut; by default the content decides.
     records: Option<RecordFormat>,
     /// Lines of each record, such as 4 for FASTQ; instead of `records`.
     #[param(value_type = Option<u16>, minimum = 1, maximum = 65_535)]

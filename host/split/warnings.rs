@@ -6,7 +6,9 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use crate::cut::{CutInputs, InputPart};
+use anyhow::bail;
+
+use crate::cut::{CutInputs, InputPart, SplitInput};
 use crate::dialect::{Dialect, TableHead, TableRow, has_unpaired};
 use crate::header::HeaderGuess;
 use crate::proof::{LENGTHS_ASSET, SplitProof};
@@ -19,8 +21,19 @@ const RECORD_BYTES_MAX: u64 = 1 << 20;
 /// Bytes at each end of an output that are inspected.
 const EDGE_BYTES: u64 = 4 << 10;
 
+const UNCLEAR_HEADER: &str =
+    "it is unclear where its header ends, so each part may repeat or lose a record";
+
 const OPTIONS: &str = "--records or --record-lines, and --header-lines (`records`, \
     `record_lines` and `header_lines` in a request)";
+
+/// The evidence for a guessed header, besides the content.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum HeaderEvidence {
+    None,
+    /// Each cut of a sample gives the result of one run.
+    Sample,
+}
 
 impl CutInputs {
     /// Returns one line on how an input is cut; `None` if it has no rule.
@@ -30,29 +43,51 @@ impl CutInputs {
         Ok(Some(format!("`{}` is cut as {how}", self.inputs[input].name)))
     }
 
-    /// Compares the cut of each input with its content.
-    pub fn warnings(&self, choice: RuleChoice) -> anyhow::Result<Vec<String>> {
+    /// Compares the cut of each input with its content, and returns the warnings. Fails instead if
+    /// a guessed cut may break, repeat or lose a record.
+    pub fn check(&self, choice: RuleChoice, header: HeaderEvidence) -> anyhow::Result<Vec<String>> {
         let mut warnings = Vec::new();
         if choice.records == Some(RecordFormat::Lines) {
             return Ok(warnings);
         }
         for parts in self.parts.chunk_by(|one, next| one.input == next.input) {
-            let input = &self.inputs[parts[0].input];
-            let Some(rule) = input.rule else { continue };
-            let file = File::open(&input.path)?;
+            let SplitInput { name, path, rule, .. } = &self.inputs[parts[0].input];
+            let Some(rule) = *rule else { continue };
+            let file = File::open(path)?;
             let mut found = Vec::from_iter(end_warning(&file, rule, &parts[parts.len() - 1])?);
+            let mut doubts = Vec::new();
             if parts.len() > 1 {
-                let survey = TextSurvey::of(&file, choice.by_name(&input.name))?;
-                found.extend(rule_warning(&file, &input.name, rule, choice, &survey)?);
-                found.extend(sequence_warning(&file, rule, parts)?);
+                let survey = TextSurvey::of(&file, choice.by_name(name))?;
+                if header == HeaderEvidence::None && is_header_unclear(name, rule, choice, &survey)
+                {
+                    doubts.push(format!("{UNCLEAR_HEADER}; state the cut by {OPTIONS}"));
+                } else {
+                    found.extend(rule_warning(&file, name, rule, choice, &survey)?);
+                }
+                doubts.extend(sequence_warning(&file, rule, parts)?);
                 if let Some(table) = &survey.table {
-                    found.extend(cut_warning(&file, rule, parts, table)?);
+                    doubts.extend(cut_warning(&file, rule, parts, table)?);
                 }
             }
-            warnings.extend(found.iter().map(|warning| format!("`{}`: {warning}", input.name)));
+            if let Some(doubt) = doubts.first().filter(|_| !choice.is_stated()) {
+                bail!("cannot split `{name}`: {doubt}");
+            }
+            warnings.extend(found.iter().chain(&doubts).map(|it| format!("`{name}`: {it}")));
         }
         Ok(warnings)
     }
+}
+
+fn is_header_unclear(
+    name: &str,
+    rule: RecordRule,
+    choice: RuleChoice,
+    survey: &TextSurvey,
+) -> bool {
+    let is_guessed = rule != choice.by_name(name);
+    choice.header_lines.is_none()
+        && (survey.header == HeaderGuess::Doubtful
+            || survey.header == HeaderGuess::Unknown && is_guessed)
 }
 
 fn describe(file: &File, rule: RecordRule) -> anyhow::Result<String> {
@@ -80,15 +115,10 @@ fn rule_warning(
     let used = describe(file, rule)?;
     let found = describe(file, survey.rule).unwrap_or_else(|_| used.clone());
     let is_guessed = rule != choice.by_name(name);
-    let is_unsure = choice.header_lines.is_none()
-        && (survey.header == HeaderGuess::Doubtful
-            || survey.header == HeaderGuess::Unknown && is_guessed);
     let why = if choice.records.is_some() && choice.header_lines.is_some() {
         return Ok(None);
     } else if used != found {
         format!("it is cut as {used}, but its content suggests {found}")
-    } else if is_unsure {
-        "it is unclear where its header ends, so each part may repeat or lose a record".to_owned()
     } else if is_guessed && Path::new(name).extension().is_some() {
         format!("its content suggests {found}, which is unusual for its extension")
     } else {
@@ -128,7 +158,7 @@ fn sequence_warning(
             return Ok(Some(format!(
                 "the cut before line {} is inside a record that begins with `{}`; give all \
                 records the same number of lines, and state it by --record-lines (`record_lines` \
-                in a request)",
+                in a request), or use `--records lines` if the guest needs no whole records",
                 text.line_at(cut)?,
                 char::from(mark)
             )));
@@ -170,8 +200,9 @@ fn cut_warning(
             _ => continue,
         };
         return Ok(Some(format!(
-            "the cut before line {} may be inside a record: {why}; `--records csv` expects double \
-            quotes right after the delimiter, and `--records escaped` also backslash escapes",
+            "the cut before line {} may be inside a record: {why}; state the format: `--records \
+            csv` expects double quotes right after the delimiter, `--records escaped` also \
+            backslash escapes, and `--records lines` ignores quotes",
             text.line_at(cut)?
         )));
     }

@@ -215,8 +215,8 @@ class Node:
         """Cuts data into parts, runs a guest on each, and joins or reduces their outputs.
 
         `records` is a format such as `csv`, or `record_lines` the number of lines of a record. By
-        default the name of a file decides; docs/split.md has the rules. `reduce` is a stored
-        module. A guest that fails raises `GuestFailed`.
+        default the name of a file decides, or else the content; docs/split.md has the rules.
+        `reduce` is a stored module. A guest that fails raises `GuestFailed`.
         """
         steps = SplitSteps(part_bytes, records, record_lines, header_lines, reduce, reduce_args)
         return SplitRequest(self._peer, guest, data, steps, given(job)).run(self._peer)

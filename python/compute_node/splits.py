@@ -74,9 +74,12 @@ class SplitRequest:
         """Checks the cut of a proof, and returns the order of each step."""
         header_lines = self.steps.header_lines
         lines = None if header_lines is None else number("header_lines", header_lines)
-        rule = RecordRule(self.records or "lines", lines)
         if self.record_lines is not None:
             rule = RecordRule("record_lines", lines, number("record_lines", self.record_lines))
+        elif self.records:
+            rule = RecordRule(self.records, lines)
+        else:
+            rule = guessed_rule(proof, lines)
         check_unsigned(proof, number("bytes", self.steps.part_bytes), rule)
         part = self.map.having({"job.assets": self.body.sent()["job.assets"]})
         last = [self.reduce.having(inherited(proof))] if self.reduce else []
@@ -187,6 +190,14 @@ def warn(texts: Sequence[str]) -> tuple[str, ...]:
     for text in texts:
         warnings.warn(text, stacklevel=4)
     return tuple(texts)
+
+
+def guessed_rule(proof: SplitProof, header_lines: int | None) -> RecordRule:
+    """Returns the rule that the node has chosen, with the header of the order if that has one."""
+    rule = proof.rules[0] if proof.rules else None
+    if rule is None:
+        raise FalseResponse("its proof has another cut than the order")
+    return rule if header_lines is None else rule._replace(header_lines=header_lines)
 
 
 def check_unsigned(proof: SplitProof, part_bytes: int, rule: RecordRule) -> None:

@@ -13,7 +13,7 @@ use crate::support::fixtures::{COPY, FAILING, forged};
 use crate::support::wasi::cat;
 use crate::support::{Ran, TestNode, Workplace};
 
-const RUN: &str = "run --json --module copy --split 16 --reduce copy t.csv --out out";
+const RUN: &str = "run --json --module copy --split 16 --records csv --reduce copy t.csv --out out";
 const VERIFY: &str = "verify out/t.csv.proof t.csv";
 const TABLE: &str = "a,b\n1,\"x\ny\"\n2,bbbbbbbb\n3,cccccccc\n4,d\n";
 const MAPPED: &str = "a,b\n1,\"x\ny\"\na,b\n2,bbbbbbbb\na,b\n3,cccccccc\na,b\n4,d\n";

@@ -144,7 +144,7 @@ class PackChecks:
             mark, encoding = choose([("", "utf-8"), *(("\ufeff", it) for it in ("utf-8", "utf-16-le", "utf-16-be"))])
             (tables / f"{number}.{choose(['csv', 'csv', 'tsv', 'txt'])}").write_bytes((mark + text).encode(encoding))
         stated = [["--header-lines=1", rule] for rule in ("--records=escaped", "--record-lines=3")]
-        for header in [], ["--header-lines=0"], ["--header-lines=2"], *stated:
+        for header in ["--records=csv"], ["--header-lines=0"], ["--header-lines=2"], *stated:
             pack = run_and_pack(self.node, "tables", "echo.wasm", "--split=70", "--reduce=echo.wasm", *header)
             self.expect(pack, "agree")
 

@@ -43,8 +43,8 @@ use compute_runner::batch::{BatchRequest, Failure, GuestSource};
 use compute_sandbox::OutputSource;
 use compute_split::checks::digest_of_file;
 use compute_split::{
-    CutInputs, GuestFailure, NO_SAMPLE, PartFiles, RecordFormat, RuleChoice, SplitJob, SplitResult,
-    output_warnings,
+    CutInputs, GuestFailure, HeaderEvidence, NO_SAMPLE, PartFiles, RecordFormat, RuleChoice,
+    SplitJob, SplitResult, output_warnings,
 };
 
 const HEADING: &str = "Options of a job of many parts";
@@ -336,7 +336,12 @@ impl SplitCommand<'_> {
                 cut.summary(parts[0].input)?.iter().for_each(|line| print_error("note", line));
             }
         }
-        cut.warnings(self.args.split.choice())?.iter().for_each(|it| print_error("warning", it));
+        let choice = self.args.split.choice();
+        let header = match finding {
+            SampleFinding::Alike | SampleFinding::SecondGuess(_) => HeaderEvidence::Sample,
+            SampleFinding::Different { .. } | SampleFinding::NotRun(_) => HeaderEvidence::None,
+        };
+        cut.check(choice, header)?.iter().for_each(|it| print_error("warning", it));
         match finding {
             // Joined outputs, such as a count for each part, may be meant to differ for every cut.
             SampleFinding::Different { alike_cuts: 0, .. } if self.args.split.reduce.is_none() => {
@@ -348,6 +353,11 @@ impl SplitCommand<'_> {
                 let remedy = "if a record has several lines, state them by --record-lines; check \
                     that the guest expects the header that each part has, and that the outputs \
                     can be combined: sums and counts can, but means cannot";
+                ensure!(
+                    choice.is_stated(),
+                    "{difference}; {remedy}; if the difference is intended, state the cut by \
+                    --records"
+                );
                 print_error("warning", &format_args!("{difference}; {remedy}"));
             }
             SampleFinding::SecondGuess(difference) => {

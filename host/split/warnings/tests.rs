@@ -6,14 +6,15 @@ fn rows(record: &str) -> String {
     (5..45).map(|number| record.replace('@', &number.to_string()) + "\n").collect()
 }
 
-/// Cuts a text after each record, and returns the summary and the warnings.
+/// Cuts a text after each record, and returns the summary, and the warnings or the refusal.
 fn said(name: &str, text: &str, choice: RuleChoice) -> (String, String) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, text).unwrap();
     let rule = Some(choice.by_content(name, file.path()).unwrap());
     let input = SplitInput { name: name.into(), path: file.path().into(), guest_name: None, rule };
     let cut = CutInputs::of(vec![input], 1).unwrap();
-    (cut.summary(0).unwrap().unwrap(), cut.warnings(choice).unwrap().concat())
+    let said = cut.check(choice, HeaderEvidence::None).unwrap_or_else(|it| vec![it.to_string()]);
+    (cut.summary(0).unwrap().unwrap(), said.concat())
 }
 
 #[test]
@@ -46,7 +47,6 @@ fn clean_files_get_their_rule_and_no_warning() {
 
 #[test]
 fn a_surprising_content_gets_a_warning() {
-    let late_escape = "a,b,c\n".to_owned() + &rows("@,x,1").repeat(25);
     for (name, header, record, warning) in [
         ("t.txt", "a,b\n", "@,x", "suggests `csv`, delimiter `,`, with a header of 1 line"),
         ("t.tsv", "a,b\n", "@,x", "suggests `csv`"),
@@ -56,14 +56,28 @@ fn a_surprising_content_gets_a_warning() {
         ("t.csv", "# one\n# two\n\na,b\n", "@,x", "a header of 4 lines"),
         ("t.csv", "Report,\r\n,\r\na,b\r\n", "@,x\r", "a header of 3 lines"),
         ("t.csv", "a,b\n", "@,\"3\\\" x\ny\"", "suggests `escaped`"),
+    ] {
+        let (_, warnings) = said(name, &(header.to_owned() + &rows(record)), RuleChoice::default());
+        assert!(warnings.starts_with('`') && warnings.contains(warning), "{record}: {warnings}");
+    }
+}
+
+#[test]
+fn a_doubtful_cut_is_refused_unless_it_is_stated() {
+    let late_escape = "a,b,c\n".to_owned() + &rows("@,x,1").repeat(25);
+    for (name, header, record, doubt) in [
         ("t.csv", "a,b\nkg,m\n", "@,@", "unclear where its header ends"),
         ("t.csv", "0,1\n", "@,@", "unclear where its header ends"),
         ("t.csv", "a,b\n", "@, \"x\ny\"", "line 3 may be inside a record: the number of fields"),
         ("t.csv", "a,b\n", "@,'x\ny,z'", "a quote opens before it"),
         ("t.csv", &late_escape, "@,\"3\\\" x\ny\",1", "beside it is 2, not 3"),
     ] {
-        let (_, warnings) = said(name, &(header.to_owned() + &rows(record)), RuleChoice::default());
-        assert!(warnings.contains(warning), "{record}: {warnings}");
+        let text = header.to_owned() + &rows(record);
+        let (_, refusal) = said(name, &text, RuleChoice::default());
+        assert!(refusal.starts_with("cannot split") && refusal.contains(doubt), "{refusal}");
+        let stated = RuleChoice { records: Some(RecordFormat::Csv), header_lines: None };
+        let (_, warnings) = said(name, &text, stated);
+        assert!(warnings.starts_with('`') && warnings.contains(doubt), "{record}: {warnings}");
     }
 }
 

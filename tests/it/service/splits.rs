@@ -166,6 +166,26 @@ fn the_log_of_a_split_job_has_its_warnings_and_steps() {
 }
 
 #[test]
+fn a_request_is_cut_by_the_guess_of_a_command() {
+    let node = node_with("");
+    let rows = |row: &str| (0..30).map(|it| row.replace('@', &it.to_string())).collect::<String>();
+    let post = |options: &str, table: &str| {
+        let line = format!("POST /v1/splits?module=copy&split_bytes=64{options}");
+        node.request(&line, &[("accept", "application/octet-stream")], table.as_bytes())
+    };
+    let table = format!("id,note\n{}", rows("@,\"two\nlines\"\n"));
+    let parts = post("", &table);
+    assert!(parts.text().matches("id,note\n").count() > 1, "{}", parts.text());
+    assert_eq!(parts.text(), post("&records=csv", &table).text());
+
+    let unclear = format!("a,b\nkg,m\n{}", rows("@,@\n"));
+    let refused = post("", &unclear);
+    refused.is_error(422, "malformed");
+    assert!(refused.text().contains("header_lines"), "{}", refused.text());
+    assert_eq!(post("&header_lines=2", &unclear).status(), 200);
+}
+
+#[test]
 fn an_output_above_the_share_of_memory_is_streamed() {
     let node =
         node_with("[serve]\nbody_memory_bytes_max = '8MiB'\n[splits]\nfinished_bytes_max = '4MiB'");

@@ -68,13 +68,13 @@ impl KnownDialect {
 }
 
 #[test]
-fn a_split_job_equals_a_single_run_or_names_the_cause() {
+fn a_split_job_equals_a_single_run_or_is_refused() {
     let quotings = [('"', false), ('"', true), ('\'', false)];
     let dialects = quotings
         .into_iter()
         .flat_map(|(quote, is_escaped)| TOPS.map(|top| KnownDialect { quote, is_escaped, top }));
     let mut seeds = 1..;
-    let mut unequal = 0;
+    let mut refused = 0;
     for dialect in dialects {
         let here = Workplace::in_memory();
         here.file("guest.wat", dialect.guest());
@@ -89,27 +89,28 @@ fn a_split_job_equals_a_single_run_or_names_the_cause() {
         }
         here.run("run --module guest.wat plain --out whole").output();
         let ran = here.run("run --module guest.wat --split 200 tables --out cut");
-        if ran.code != 0 {
-            assert!(dialect.quote == '\'' && ran.stderr.contains("--header-lines"), "{ran:?}");
-            continue;
-        }
         for name in names {
             let start = format!("warning: `tables/{name}`:");
             let said: String = ran.stderr.lines().filter(|it| it.starts_with(&start)).collect();
             let table = read(&here, &format!("plain/{name}"));
             let case = format!("{dialect:?}, {name}: {table:?}: {said}");
-            let [whole, cut] =
-                ["whole", "cut"].map(|it| read(&here, &format!("{it}/{name}.output")));
-            // No rule knows single quotes.
-            let names_cause = said.contains("quote") || said.contains("header");
-            assert!(whole == cut || dialect.quote == '\'' && names_cause, "{case}");
-            unequal += usize::from(whole != cut);
+            let output = format!("{name}.output");
+            if !here.path("cut").join(&output).exists() {
+                // No rule knows single quotes.
+                let has_remedy =
+                    ran.stderr.contains("--records") || ran.stderr.contains("--header");
+                assert!(dialect.quote == '\'' && ran.code != 0 && has_remedy, "{case}: {ran:?}");
+                refused += 1;
+                continue;
+            }
+            let [whole, cut] = ["whole", "cut"].map(|it| read(&here, &format!("{it}/{output}")));
+            assert_eq!(whole, cut, "{case}");
             let is_clean =
                 matches!(dialect, KnownDialect { quote: '"', is_escaped: false, top: HEADER });
             assert!(!is_clean || name.ends_with(".txt") || said.is_empty(), "{case}");
         }
     }
-    assert!(unequal > 0, "the guest notices a wrong cut");
+    assert!(refused > 0, "some cuts are wrong");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! A split job gives the result of one run, or says that it may not.
+//! A split job gives the result of one run, or refuses, unless the user has stated the cut.
 
 use super::{MAPPED, TABLE, ends, gzip, read, workplace};
 use crate::support::fixtures::FAILING;
@@ -59,8 +59,10 @@ fn a_gzip_file_is_cut_and_verified_by_its_content() {
 #[test]
 fn a_sample_shows_that_the_result_depends_on_the_cut() {
     let here = workplace();
-    let ran = split(&here, "--module copy --reduce copy t.csv");
-    ends(ran, 0, r#"4,d` in one part, and `a,b\n1,"x\ny"\na,b\n2,bbbbbbbb\n3,"#);
+    let difference = r#"4,d` in one part, and `a,b\n1,"x\ny"\na,b\n2,bbbbbbbb\n3,"#;
+    ends(split(&here, "--module copy --reduce copy t.csv"), 2, difference);
+    assert!(!here.path("out/t.csv.output").exists());
+    ends(split(&here, "--module copy --reduce copy --records csv t.csv"), 0, difference);
     let ran = split(&here, "--module copy --reduce copy --header-lines 0 t.csv");
     assert!(ran.code == 0 && !ran.stderr.contains("warning"), "{ran:?}");
 }
@@ -123,7 +125,10 @@ fn the_file_of_a_map_script_arrives_or_is_named() {
     ends(split(&here, options), 0, "its file `rows.csv`");
     assert_eq!(read(&here, "out/t.csv.output"), MAPPED);
     ends(here.run("verify out/t.csv.proof t.csv"), 0, "agree");
-    ends(split(&with_runtime(&saving("done")), options), 0, "the script writes `rows.csv`");
+    let both = with_runtime(&saving("done"));
+    ends(split(&both, options), 2, "the script writes `rows.csv`");
+    ends(split(&both, &format!("{options} --output-from file:rows.csv")), 0, "");
+    assert_eq!(read(&both, "out/t.csv.output"), MAPPED);
     let later = with_runtime(&cat("in/t.csv"));
     later.file("script.py", "if rare: rows.to_csv('rare.csv')");
     ends(split(&later, options), 0, "only standard output is kept");
@@ -131,7 +136,8 @@ fn the_file_of_a_map_script_arrives_or_is_named() {
 
 #[test]
 fn a_reduce_script_delivers_its_files() {
-    let options = "--module copy --runtime own --reduce script.py --reduce-arg x t.csv";
+    let options =
+        "--module copy --runtime own --reduce script.py --reduce-arg x --records csv t.csv";
     let here = with_runtime(&saving("done"));
     ends(split(&here, options), 0, "");
     assert_eq!(read(&here, "out/t.csv.output/rows.csv"), MAPPED);

@@ -24,14 +24,14 @@ fn picking(record_lines: usize) -> String {
 }
 
 #[test]
-fn records_of_several_lines_are_whole_or_get_a_warning() {
+fn records_of_several_lines_are_whole_or_are_refused() {
     let here = workplace();
     let lines: Vec<_> = (0..84).map(|line| format!("line{line}\n")).collect();
     here.file("t", lines.concat());
     for (count, reduce) in [(2, "--reduce copy"), (3, ""), (4, ""), (7, "--reduce copy")] {
         here.file("pick.wat", picking(count));
         let run = format!("run pick.wat t --split 200 --out out {reduce}");
-        ends(here.run(&run), 0, "warning: the result depends on the cut");
+        ends(here.run(&run), 2, "error: the result depends on the cut");
         let ran = here.run(&format!("{run} --record-lines {count}"));
         assert!(ran.code == 0 && !ran.stderr.contains("warning"), "{ran:?}");
         let picked: String = lines[1..].iter().step_by(count).map(String::as_str).collect();
@@ -52,7 +52,8 @@ fn sequences_are_known_by_their_name_or_their_content() {
         ("r.fa", format!(">r\n{}", "ACGT\n".repeat(20)), "inside a record that begins with `>`"),
     ] {
         here.file(name, gzip(&text));
-        ends(here.run(&format!("run --module copy {name} --split 30 --out out")), 0, said);
+        let code = if said.starts_with("inside a record") { 2 } else { 0 };
+        ends(here.run(&format!("run --module copy {name} --split 30 --out out")), code, said);
     }
 }
 

@@ -101,7 +101,7 @@ impl<'a> SampleRuns<'a> {
     }
 
     /// Runs the map step with a tree as its output. Returns the file that must be the output of a
-    /// part, and warns of files that the job cannot deliver.
+    /// part, and fails if the job cannot deliver all that the script writes.
     pub async fn find_output(
         &mut self,
         as_tree: &BatchRequest,
@@ -123,13 +123,12 @@ impl<'a> SampleRuns<'a> {
             return Ok(Some(OutputSource::File(first.clone())));
         }
         let names: Vec<_> = files.keys().map(String::as_str).collect();
-        let warning = format!(
-            "the script writes `{}`, but a part keeps only its standard output; choose one file \
-            by `--output-from file:NAME`, or write the files in a reduce step",
+        anyhow::bail!(
+            "the script writes `{}`, but a part has only one output; choose it by `--output-from \
+            stdout` or `--output-from file:NAME`, or write the files in a reduce step, with \
+            `--output-from tree`",
             names.join("`, `")
-        );
-        self.print_once("warning", warning);
-        Ok(None)
+        )
     }
 
     /// Runs all steps on these parts, and returns the result as text.
