@@ -11,7 +11,7 @@ mod diff;
 mod doctor;
 
 use std::collections::HashSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 use clap::Args;
@@ -64,7 +64,11 @@ pub struct VerifyArgs {
     /// [default: all]
     #[arg(long, value_name = "SHARE")]
     sample: Option<SampleSize>,
-    /// Fail unless each file of INPUT_DIR has a successful result, and all are of the same job
+    /// Check only the results that are there [default: each file of INPUT_DIR needs a successful
+    /// result with its output, and all must be of the same job]
+    #[arg(long, conflicts_with = "require_all")]
+    partial: bool,
+    /// Apply that default also to a single proof or input, and fail if no input is named
     #[arg(long)]
     require_all: bool,
     /// Run only this step of a session again; the others are compared with their proofs
@@ -107,6 +111,13 @@ pub struct DiffArgs {
     json: bool,
 }
 
+impl VerifyArgs {
+    /// Returns whether the results must be a complete delivery for `inputs`.
+    fn needs_all(&self, inputs: &Path) -> bool {
+        self.require_all || inputs.is_dir() && !self.partial
+    }
+}
+
 fn usage() -> String {
     let forms = [
         "<PACK|PAGE> [INPUT]...",
@@ -124,7 +135,7 @@ Examples:
   node verify sales.csv.proof.zip --key studio --extract sales
   node verify lake.webp.proof lake.jpg
   node verify web/ photos/ --sample 5%
-  node verify inbox/ orders/ --require-all
+  node verify inbox/ orders/ --partial
   node verify result/trips.csv.proof trips.csv --sample 5%
   node verify report/sales.csv.proof sales.csv --python report.py
   node verify work --step 3

@@ -58,7 +58,7 @@ fn a_stranger_verifies_all_parts_or_a_sample() {
     ends(here.run(&format!("{stranger} --module copy.wat")), 0, "ran 4 of 4 and the reduce step");
     ends(here.run(&format!("{VERIFY} --sample 5% --engines all")), 0, "ran 1 of 4");
     ends(here.run(&format!("{VERIFY} --arg other")), 2, "not comparable");
-    ends(here.run("verify out ."), 0, "agree");
+    ends(here.run("verify out . --exclude copy.wat"), 0, "agree");
     ends(
         here.run("proof check out/t.csv.proof --input t.csv --output out/t.csv.output"),
         0,

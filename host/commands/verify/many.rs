@@ -78,8 +78,15 @@ impl<'a> ManyResults<'a> {
         {
             self.tally.summary.add_inputs(&own);
         }
-        let shortfall = self.tally.summary.shortfall().filter(|_| args.require_all);
-        if let Some(why) = shortfall.or_else(|| self.unrelated(inputs?)) {
+        let shortfall = || {
+            let why = self.tally.summary.shortfall()?;
+            Some(format!("{why}; to check a part, use --exclude or --partial"))
+        };
+        let objection = |inputs: &PathBuf| match args.needs_all(inputs) {
+            true => shortfall().or_else(|| self.unrelated(inputs)),
+            false => self.unrelated(inputs),
+        };
+        if let Some(why) = inputs.and_then(objection) {
             let top = args.paths[0].to_string_lossy();
             self.print(VerdictLine::of(&top, &Verdict::NotComparable(why)))?;
         }

@@ -13,8 +13,8 @@ use compute_files::privacy::private_outside;
 use compute_remote::{SampleSize, Session};
 use compute_split::SplitProof;
 use compute_verifier::{
-    CheckDepth, Evidence, EvidenceKind, HeldFiles, OpenedResult, PathKind, ProofDirectory,
-    RerunOptions, Rerunner, Signers, check, may_be_pack,
+    CheckDepth, Evidence, EvidenceKind, HeldFiles, OpenedResult, PartStatus, PathKind,
+    ProofDirectory, RerunOptions, Rerunner, Signers, check, may_be_pack,
 };
 
 /// `listed` replaces the search for proofs in `files`.
@@ -49,8 +49,9 @@ pub fn verify(
     }
     let mut source = source?;
 
-    // A pattern of the shell may match only one pack.
-    let has_input_directory = source.unpacked.is_some()
+    // A pattern of the shell may match only one pack or proof.
+    let has_input_directory = (source.unpacked.is_some()
+        || files.proof.is_file() && kind == PathKind::Proof)
         && matches!(&*files.inputs, [only] if only.is_dir())
         && !SplitProof::CONTAINER.is_at(&source.files.proof);
     let end =
@@ -127,6 +128,11 @@ fn one(
     };
     let mut report = check(&evidence, signers, depth);
     report.parts.extend(unused);
+    if own.inputs.iter().any(|inputs| args.needs_all(inputs)) {
+        for part in report.parts.iter_mut().filter(|part| part.status == PartStatus::Absent) {
+            part.status = PartStatus::NotComparable;
+        }
+    }
     if let Some(unpacked) = &mut source.unpacked {
         unpacked.cover(&evidence, &mut report);
         report.parts.extend(unpacked.uncovered());

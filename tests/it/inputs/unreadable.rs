@@ -53,7 +53,7 @@ fn commands_work_at_the_top_of_a_volume() {
     }
     // Root finds the directory empty, and gets the same tree.
     set_mode(&here, "tree/lost+found", 0o700);
-    ends(&here, "verify copy.wat rooted in --root tree", 0);
+    ends(&here, "verify copy.wat rooted in --root tree --partial", 0);
 }
 
 #[test]

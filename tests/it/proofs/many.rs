@@ -89,7 +89,7 @@ fn the_summary_names_all_that_differs_from_the_order() {
     ends(&here, "verify out --require-all", 2, "name their directory");
     // The result of `a` does not count for a copy of it.
     here.file("in/c", "a\n");
-    let require = |code, said| ends(&here, "verify out in --require-all", code, said);
+    let require = |code, said| ends(&here, "verify out in", code, said);
     require(2, "inputs without a result: `in/c`\n");
     here.run("run copy in/c --out out --gas 1");
     require(2, "failed runs: `out/c.proof`\n");
@@ -103,12 +103,26 @@ fn the_summary_names_all_that_differs_from_the_order() {
     require(2, "proofs without their output: `out/c.proof`\n");
 
     (10..22).for_each(|name| drop(here.file(format!("in/{name}"), "new")));
-    ends(&here, "verify out in", 0, "`in/19` and 2 more\n");
-    let lines = here.run("verify out in --json").json();
+    ends(&here, "verify out in --partial", 0, "`in/19` and 2 more\n");
+    let lines = here.run("verify out in --partial --json").json();
     assert!(lines.len() == 3 && lines.iter().all(|line| line["verdict"] == "agree"));
     let summary = &lines[2]["summary"];
     assert_eq!(summary["without_output"], json!({ "count": 1, "names": ["out/c.proof"] }));
     assert_eq!(summary["jobs"]["largest"][0]["count"], 3);
+}
+
+#[test]
+fn a_single_proof_for_a_directory_needs_its_output() {
+    let here = delivered();
+    here.run("run copy in --reduce copy --out reduced");
+    here.file("one/a", "a\n");
+    for (name, inputs) in [("reduced/in", "in"), ("out/a", "one")] {
+        let line = format!("verify {name}.proof {inputs}");
+        ends(&here, &line, 0, "agree");
+        fs::remove_file(here.path(format!("{name}.output"))).unwrap();
+        ends(&here, &line, 2, "not comparable");
+        ends(&here, &format!("{line} --partial"), 0, "agree");
+    }
 }
 
 #[test]
@@ -121,9 +135,9 @@ fn packs_are_compared_with_the_inputs_of_the_buyer() {
         here.file("in/b", "other\n");
         ends(&here, &format!("verify {packs} in"), 2, "named after your input `b`");
         fs::remove_file(here.path("in/b")).unwrap();
-        ends(&here, &format!("verify {packs} in --require-all"), 2, "results of other inputs");
+        ends(&here, &format!("verify {packs} in"), 2, "results of other inputs");
     }
-    ends(&here, "verify packs/b.proof.zip in", 2, "no result is of `in`");
+    ends(&here, "verify packs/b.proof.zip in --partial", 2, "no result is of `in`");
     fs::rename(here.path("packs/b.proof.zip"), here.path("packs/a.proof.zip")).unwrap();
     ends(&here, "verify packs in", 2, "named after your input `a`");
 }

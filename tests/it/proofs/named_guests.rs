@@ -55,7 +55,7 @@ fn verify_refuses_a_guest_that_no_proof_uses() {
 fn a_guest_of_any_proof_counts_also_outside_the_sample() {
     let here = after_runs();
     here.run("run new.wat in/a --out out/new").output();
-    let ran = here.run("verify old.wat new.wat out in --sample 1");
+    let ran = here.run("verify old.wat new.wat out in --sample 1 --partial");
     assert_eq!(ran.code, 0, "{ran:?}");
     here.file("out/new/a.proof", "damaged");
     let ran = here.run("verify old.wat new.wat out in");
