@@ -130,7 +130,7 @@ fn dispute(
     if is_won.into_inner() {
         report.parts.retain(|part| part.status != PartStatus::Refuted);
         if let Some(why) = report.objection().as_ref().and_then(Verdict::why) {
-            print_error("warning", &format_args!("not all jobs were checked and disputed: {why}"));
+            bail!("a dispute is won, but not all jobs were checked and disputed: {why}");
         }
         return Ok(ExitStatus::Done);
     }

@@ -217,7 +217,13 @@ impl BatchReporter for InferReporter<'_> {
         };
         let (end, line, bytes) = match &processed {
             Ok((line, bytes, was_there)) => {
-                let end = if *was_there { FileEnd::WasThere } else { FileEnd::Done };
+                let end = match &result {
+                    Ok(run) if notes::has_failed_row(&run.result.log) => {
+                        FileEnd::Failed(ExitStatus::No)
+                    }
+                    _ if *was_there => FileEnd::WasThere,
+                    _ => FileEnd::Done,
+                };
                 (end, line.clone(), *bytes)
             }
             Err((end, message)) => {

@@ -56,3 +56,14 @@ fn safetensors_come_before_an_export_beside_them() {
     let described = here.run("compute infer alphabet --describe");
     assert!(described.stdout.starts_with("input"), "{described:?}");
 }
+
+#[test]
+fn a_row_without_an_output_fails_the_command() {
+    let here = Workplace::new();
+    alphabet(&here);
+    for (line, code) in [("c".to_owned(), 0), ("a".repeat(600), 1)] {
+        here.file("rows.txt", format!("{line}\nw\n"));
+        let ran = here.run("infer alphabet rows.txt --lines --arg max_tokens=2");
+        assert!(ran.code == code && ran.stdout.contains("w,ab"), "{ran:?}");
+    }
+}
