@@ -1,33 +1,26 @@
 //! The files in the directory of `--out`, for `node run` and `node exec`.
 
-use std::cell::RefCell;
 use std::path::Path;
 
 use anyhow::Context as _;
 
-use crate::print_error;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_files::inputs::InputFile;
-use compute_files::left_out::first_of;
 use compute_files::result_names::ResultPlaces;
-use compute_files::{MadeFiles, NewContent, NewFiles};
+use compute_files::{NewContent, NewFiles, ResultOrigin};
 use compute_layout::ResultLayout;
 use compute_proof::Blob;
-use compute_remote::Session;
 use compute_runner::{RunAnswer, RunResult};
 
 /// Writes the results of slices to a directory.
 pub struct ResultFiles {
     places: ResultPlaces,
     new_files: NewFiles,
-    made: MadeFiles,
     /// The arguments, if the user has named a built-in workload.
     pub workload_args: Vec<u8>,
     /// Distinguishes the results of one path.
-    origin: Vec<u8>,
-    /// The proofs that had another origin, and are replaced.
-    replaced: RefCell<Vec<String>>,
+    origin_args: Vec<u8>,
 }
 
 pub fn result_places(out: &Path, files: &[InputFile]) -> anyhow::Result<ResultPlaces> {
@@ -39,31 +32,24 @@ pub fn is_tree(result: &RunResult) -> bool {
 }
 
 impl ResultFiles {
+    /// Fails if the result of a slice would replace that of another file, or of other
+    /// `origin_args`.
     pub fn new(
         out: &Path,
         slices: &[InputFile],
+        origin_args: Vec<u8>,
         new_files: NewFiles,
-        session: &Session,
     ) -> anyhow::Result<Self> {
-        let (places, made) = (result_places(out, slices)?, session.made_files());
-        let (workload_args, origin, replaced) = Default::default();
-        Ok(Self { places, new_files, made, workload_args, origin, replaced })
-    }
-
-    pub fn with_origin(self, origin: Vec<u8>) -> Self {
-        Self { origin, ..self }
-    }
-
-    /// Warns of the replaced results, which were of `other` origins.
-    pub fn warn_of_replaced(&self, other: &str) {
-        let replaced = self.replaced.take();
-        if !replaced.is_empty() {
-            let warning = format!(
-                "replaced the results of {other}: {}; to keep both, choose another --out",
-                first_of(&replaced)
-            );
-            print_error("warning", &warning);
+        let places = result_places(out, slices)?;
+        let files = Self { places, new_files, workload_args: Vec::new(), origin_args };
+        for InputFile { source, .. } in slices {
+            files.origin(source).check(&files.layout(source).proof())?;
         }
+        Ok(files)
+    }
+
+    fn origin<'a>(&'a self, file: &'a Path) -> ResultOrigin<'a> {
+        self.new_files.origin([file]).with_args(&self.origin_args)
     }
 
     pub fn layout(&self, file: &Path) -> ResultLayout {
@@ -87,12 +73,12 @@ impl ResultFiles {
         let proof = result.proof.to_bytes();
         let layout = self.layout(file);
         // A proof that must stay keeps its output.
-        let (digest, earlier) =
-            (Digest::of(&proof), self.new_files.digest_of_earlier(&layout.proof()));
-        let has_proof = earlier == Some(digest);
+        let digest = Digest::of(&proof);
+        let has_proof = self.new_files.digest_of_earlier(&layout.proof()) == Some(digest);
         if !has_proof {
             self.new_files.check_write(&layout.proof(), &proof)?;
         }
+        self.origin(file).claim(&layout.proof(), &digest, result.proof.job().input.blake3)?;
         // The output is first, because it fails most often. The former proof then stays.
         self.write_output(&layout, result)?;
         match certificate {
@@ -101,11 +87,6 @@ impl ResultFiles {
         }
         if !(has_proof && self.new_files.keep(&layout.proof(), &digest)) {
             self.new_files.write(&layout.proof(), &proof)?;
-        }
-        let path = file.canonicalize().unwrap_or_else(|_| file.to_owned());
-        let origin = [path.as_os_str().as_encoded_bytes(), &self.origin].join(&0);
-        if self.made.note_origin(&digest, &origin, earlier) {
-            self.replaced.borrow_mut().push(layout.proof().display().to_string());
         }
         Ok(())
     }

@@ -381,7 +381,7 @@ fn result_files(
 ) -> anyhow::Result<ResultFiles> {
     let time_s = args.inputs.world.or(WorldSettings::default()).time_unix_ms / 1_000;
     let new_files = new_files(slices, [step], session).with_time(time_s);
-    let mut files = ResultFiles::new(out, slices, new_files, session)?;
+    let mut files = ResultFiles::new(out, slices, Vec::new(), new_files)?;
     if args.workload.as_deref().and_then(built_in_named).is_some() {
         files.workload_args = args.inputs.joined();
     }

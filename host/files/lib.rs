@@ -27,6 +27,7 @@ pub mod project;
 pub mod job_inputs;
 /// Files that a command creates.
 mod used_files;
+mod origins;
 mod new_files;
 mod progress;
 mod summary;
@@ -35,6 +36,7 @@ pub use self::listing::PackedDirectory;
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
 pub use self::new_files::{ExistingFile, NewContent, NewFiles};
+pub use self::origins::ResultOrigin;
 pub use self::output_directory::TEMPORARY;
 pub use self::progress::{BatchProgress, WorkBar};
 pub use self::spool::Spool;

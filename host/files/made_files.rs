@@ -15,8 +15,9 @@ use compute_base::{pause, private_file};
 /// Length of a line: a digest in hexadecimal digits, and the line's end.
 const LINE_BYTES: usize = 65;
 
-/// Longest list, so that a million results are known. Above that, its older half is forgotten.
-const LIST_BYTES_MAX: u64 = 16_384 * LINE_BYTES as u64;
+/// Longest list, so that a million results are known with their origins. Above that, its older half
+/// is forgotten.
+const LIST_BYTES_MAX: u64 = 24_576 * LINE_BYTES as u64;
 
 /// Text files with a digest on each line, the newest last. There is a list for each first byte of a
 /// digest, so that a lookup reads little.
@@ -52,23 +53,6 @@ impl MadeFiles {
             known.extend(digests_in(&list.unwrap_or_default()));
         }
         known.contains(digest)
-    }
-
-    /// Notes that the proof `new` is the result of `origin`. Returns whether the `earlier` proof in
-    /// its place is known as the result of another one.
-    pub fn note_origin(&self, new: &Digest, origin: &[u8], earlier: Option<Digest>) -> bool {
-        // One mark says that a proof has a known origin, which those of earlier releases lack.
-        let marks = |proof: &Digest| {
-            [&[][..], origin]
-                .map(|origin| Digest::of(&[b"origin", &proof.as_bytes()[..], origin].concat()))
-        };
-        let known = earlier.map(|proof| marks(&proof).map(|mark| self.contains(&mark)));
-        let is_same = earlier == Some(*new);
-        if !(is_same && known == Some([true, true])) {
-            // If this fails, a later command gives no warning.
-            let _ = marks(new).iter().rev().try_for_each(|mark| self.add(mark));
-        }
-        !is_same && known == Some([true, false])
     }
 
     /// Creates the list from the outputs in the proofs of an earlier release, which kept no list.

@@ -13,12 +13,13 @@ use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_base::private_file;
 use compute_base::storage::digest_of;
-use compute_proof::{JSON_BYTES_MAX, SliceProof};
+use compute_proof::SliceProof;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 use tempfile::{NamedTempFile, TempDir};
 
 use super::tree::{self, UNSET_S};
 use crate::made_files::MadeFiles;
+use crate::origins::{ResultOrigin, proof_at};
 use crate::output_directory::TEMPORARY;
 use crate::used_files::{UsedFiles, directory_of};
 
@@ -120,6 +121,11 @@ impl NewFiles {
     /// Returns whether the command reads the file at `path`, or has written it.
     pub fn uses(&self, path: &Path) -> bool {
         self.used.borrow().has(path)
+    }
+
+    /// Returns the origin of a result of these files or directories.
+    pub fn origin<'a>(&'a self, sources: impl IntoIterator<Item = &'a Path>) -> ResultOrigin<'a> {
+        ResultOrigin::new(&self.made, Vec::from_iter(sources))
     }
 
     /// Writes a file, so that no reader sees a part of it.
@@ -377,10 +383,6 @@ fn is_stream(path: &Path) -> bool {
 fn is_same_claim(path: &Path, new: &[u8]) -> bool {
     let Ok(new) = SliceProof::read(new) else { return false };
     proof_at(path).is_some_and(|there| there.claim_digest() == new.claim_digest())
-}
-
-fn proof_at(path: &Path) -> Option<SliceProof> {
-    SliceProof::read(&private_file::read_shared(path, JSON_BYTES_MAX as u64).ok()?).ok()
 }
 
 /// Returns the builder for unfinished files.

@@ -44,8 +44,8 @@ pub struct ConvertArgs {
     /// repeat it for several outputs
     #[arg(long, required = true, value_name = "NEW")]
     to: Vec<String>,
-    /// Output directory, where files of earlier commands are replaced [default: that of each input,
-    /// where nothing is replaced]; `-` writes the output to standard output
+    /// Output directory, where earlier results of the same inputs are replaced [default: that of
+    /// each input, where nothing is replaced]; `-` writes the output to standard output
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Also write the proof of each conversion, as the file's name followed by `.proof`
@@ -217,9 +217,10 @@ impl<'a> ConvertReporter<'a> {
             return Ok(Vec::new());
         }
         let was_there = self.existing(source) == Some(answer.result.proof.output().blake3);
+        let content = answer.result.proof.job().input.blake3;
         let written = match was_there {
-            true => self.sources.files_there(source)?,
-            false => self.sources.write(source, new_output()?, &self.new_files)?,
+            true => self.sources.keep(source, content, &self.new_files)?,
+            false => self.sources.write(source, content, new_output()?, &self.new_files)?,
         };
         let proof = self.sources.proof_path(source);
         // An earlier conversion may have written one of several files alone, with its own proof.
@@ -231,7 +232,10 @@ impl<'a> ConvertReporter<'a> {
             }
         }
         if self.args.proof {
-            self.new_files.write(&proof, &answer.result.proof.to_bytes())?;
+            let signed = answer.result.proof.to_bytes();
+            let origin = self.new_files.origin([source.file.as_path()]);
+            origin.claim(&proof, &Digest::of(&signed), content)?;
+            self.new_files.write(&proof, &signed)?;
         } else if !was_there {
             self.new_files.remove(&proof)?;
         }

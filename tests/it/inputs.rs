@@ -1,6 +1,7 @@
 //! Directories as inputs, and the names of their results. `tests/table/inputs.py` compares the
 //! commands with each other, and with Python.
 
+mod origins;
 mod unreadable;
 
 use std::ffi::OsStr;

@@ -54,11 +54,8 @@ impl SavedResult<'_> {
     fn write_files(&self, out: &Path) -> anyhow::Result<()> {
         let program = self.args.program();
         let inputs = [InputFile::regular(program)];
-        let files = ResultFiles::new(out, &inputs, self.new_files(), self.session)?;
-        let files = files.with_origin(self.job.request.args.0.clone());
-        files.write(program, self.answer, None)?;
-        files.warn_of_replaced("other arguments");
-        Ok(())
+        let words = self.job.request.args.0.clone();
+        ResultFiles::new(out, &inputs, words, self.new_files())?.write(program, self.answer, None)
     }
 
     fn write_pack(&self, pack: &Path) -> anyhow::Result<()> {

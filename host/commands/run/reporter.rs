@@ -123,7 +123,6 @@ impl BatchReporter for RunReporter<'_> {
 
     fn end(&mut self) -> ExitStatus {
         self.bar.clear();
-        self.result_files.iter().for_each(|files| files.warn_of_replaced("other paths"));
         self.end
     }
 

@@ -148,6 +148,9 @@ pub(super) fn run(
     let new_files = new_files(&inputs, steps(), session).with_time(time_s);
     let backtraces = BacktracePrinter::new(args.backtrace_scope(), session)?;
     let command = SplitCommand { args, out, places, scripts, new_files, backtraces };
+    for job in &jobs {
+        job.check_origin(&command.layout(job).proof(), &command.new_files)?;
+    }
 
     let sample = async |client: BatchClient| {
         let mut sample = WorkSample { files: inputs.len() as u64, ..WorkSample::default() };
@@ -252,16 +255,20 @@ struct SplitCommand<'a> {
 }
 
 impl SplitCommand<'_> {
+    fn layout(&self, job: &NamedCut) -> ResultLayout {
+        match &self.places {
+            Some(places) => ResultLayout::named(places.stem(&job.name)),
+            None => ResultLayout::of_input(self.out, &job.name),
+        }
+    }
+
     async fn run(
         &self,
         job: &NamedCut,
         requests: &StepRequests,
         samples: &mut SampleRuns<'_>,
     ) -> anyhow::Result<ExitStatus> {
-        let layout = match &self.places {
-            Some(places) => ResultLayout::named(places.stem(&job.name)),
-            None => ResultLayout::of_input(self.out, &job.name),
-        };
+        let layout = self.layout(job);
         let id = Digest::of(layout.stem().strip_prefix(self.out)?.as_os_str().as_encoded_bytes());
         let lock = PartFiles::lock(self.out, &id).await?;
         let (cut, finding) = self.try_cut(&job.cut, requests, samples).await?;
@@ -285,6 +292,9 @@ impl SplitCommand<'_> {
         let ran = [&requests.map].into_iter().chain(reduce.or(requests.reduce.as_ref()));
         proof.texts = ran.map(|step| step.args.0.clone()).chain(self.scripts.clone()).collect();
         output_warnings(&proof, &joined)?.iter().for_each(|it| print_error("warning", it));
+        let signed = proof.to_bytes()?;
+        let content = inputs::content_of(proof.parts.iter().map(|it| it.job().input.blake3));
+        job.origin(&self.new_files).claim(&layout.proof(), &Digest::of(&signed), content)?;
         let mut digest = self.copy(&joined, &proof.joined_beside(&layout.proof()))?;
         match reduced {
             Some(output) => {
@@ -294,7 +304,7 @@ impl SplitCommand<'_> {
             }
             None => self.new_files.remove(&layout.part_outputs())?,
         }
-        self.new_files.write(&layout.proof(), &proof.to_bytes()?)?;
+        self.new_files.write(&layout.proof(), &signed)?;
         split.files.remove();
         drop(lock);
 

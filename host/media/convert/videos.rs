@@ -154,9 +154,11 @@ impl VideoCommand<'_> {
         let source = digest_at(&video.source).await?;
         let conversion = KnownVideos::conversion(&source, &video.to);
         let there = digest_at(&video.path).await.ok();
+        let origin = self.new_files.origin([video.source.as_path()]);
         if let Some(there) = there
             && let Some(known) = self.known_video(video, &conversion, &there)?
         {
+            origin.claim(&video.path, &there, source)?;
             return Ok(known);
         }
         let order = VideoOrder {
@@ -178,6 +180,7 @@ impl VideoCommand<'_> {
         drop(to);
         // A video that stays keeps its proof.
         self.new_files.check_place(&video.path, &digest)?;
+        origin.claim(&video.path, &digest, source)?;
         let proof_path = ResultLayout::named(&video.path).proof();
         if self.args.proof {
             self.new_files.write(&proof_path, &concatenated.proof()?.to_bytes()?)?;

@@ -12,6 +12,9 @@ use compute_base::text::printable;
 /// Extensions of output files.
 pub const EXTENSIONS: [&str; 8] = ["json", "npy", "npz", "txt", "srt", "vtt", "csv", "tsv"];
 
+/// Those that [`extension`] returns.
+pub const ONNX_EXTENSIONS: [&str; 3] = ["json", "npy", "npz"];
+
 /// Elements of a tensor that are printed.
 const ELEMENTS_SHOWN: usize = 8;
 

@@ -68,7 +68,8 @@ impl<'a> InferReporter<'a> {
         }
     }
 
-    /// Refuses a command whose outputs would all replace its inputs, before any job runs.
+    /// Refuses a command whose outputs would all replace its inputs, or would replace the result of
+    /// another file, before any job runs.
     pub fn check_places(&self, files: &[PathBuf]) -> anyhow::Result<()> {
         let (Some(out), Some(places)) = (&self.args.out, &self.places) else { return Ok(()) };
         let replaces_input = |file: &PathBuf| {
@@ -80,6 +81,14 @@ impl<'a> InferReporter<'a> {
             "the outputs would replace the inputs in `{}`; choose another directory with --out",
             out.display()
         );
+        for file in files {
+            let known = self.extension_for(file);
+            let extensions = known.map_or_else(|| output::ONNX_EXTENSIONS.to_vec(), |it| vec![it]);
+            for extension in extensions {
+                let path = output::path(places.stem(file), extension);
+                self.new_files.origin([file.as_path()]).check(&path)?;
+            }
+        }
         Ok(())
     }
 
@@ -109,13 +118,18 @@ impl<'a> InferReporter<'a> {
         let claimed = run.result.proof.output();
         let there = self.existing(file).filter(|(_, digest)| *digest == claimed.blake3);
         let was_there = there.is_some();
+        let (origin, input) = (self.new_files.origin([file]), run.result.proof.job().input.blake3);
         let path = match (there, &run.result.output) {
-            (Some((path, _)), _) => path,
+            (Some((path, _)), _) => {
+                origin.claim(&path, &claimed.blake3, input)?;
+                path
+            }
             (None, output) => {
                 let output = output.as_ref().context("the node returned no output")?;
                 let extension =
                     self.extension_for(file).unwrap_or_else(|| output::extension(output));
                 let path = output::path(stem, extension);
+                origin.claim(&path, &claimed.blake3, input)?;
                 self.new_files.write(&path, output)?;
                 path
             }

@@ -51,17 +51,21 @@ fn an_error_shows_the_commands_that_work() {
 }
 
 #[test]
-fn run_warns_when_it_replaces_the_result_of_another_path() {
+fn out_keeps_the_result_of_another_path_or_other_arguments() {
     let here = Workplace::new();
     here.file("tool.wat", tool("copy"));
-    for (round, (path, warns)) in
-        [("jan/a", false), ("jan/a", false), ("./jan/a", false), ("feb/a", true), ("jan/a", true)]
+    for (round, (path, code)) in
+        [("jan/a", 0), ("jan/a", 0), ("./jan/a", 0), ("feb/a", 2), ("jan/a", 0)]
             .into_iter()
             .enumerate()
     {
         here.file(path, round.to_string());
         let ran = here.run(&format!("run tool.wat {path} -o saved -j 1 -e A=1"));
-        assert_eq!((ran.code, ran.stderr.contains("replaced")), (0, warns), "{path}: {ran:?}");
+        assert_eq!(ran.code, code, "{path}: {ran:?}");
+    }
+    for (argument, code) in [("one", 0), ("one", 0), ("two", 125)] {
+        let ran = here.run(&format!("exec --out saved tool.wat {argument}"));
+        assert_eq!((ran.code, ran.stderr.contains("of other arguments")), (code, code != 0));
     }
 }
 

@@ -1,5 +1,6 @@
 //! Turns the paths of a command into the cuts of its jobs.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -8,10 +9,11 @@ use tempfile::TempPath;
 
 use super::SplitArgs;
 use crate::step::JobStep;
+use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::NodeFiles;
 use compute_base::storage::Reserve;
-use compute_files::Spool;
 use compute_files::inputs::InputFile;
+use compute_files::{NewFiles, ResultOrigin, Spool};
 use compute_split::{CutInputs, RuleChoice, SplitInput, gunzip};
 
 /// Space that decompressed inputs leave free.
@@ -20,7 +22,30 @@ const FREE_BYTES_MIN: u64 = 256 << 20;
 /// A job of the command, and the file after which its results are named.
 pub struct NamedCut {
     pub name: PathBuf,
+    /// The files and directories of the job, as the user has named them.
+    pub sources: Vec<PathBuf>,
     pub cut: Arc<CutInputs>,
+}
+
+impl NamedCut {
+    pub fn origin<'a>(&'a self, new_files: &'a NewFiles) -> ResultOrigin<'a> {
+        new_files.origin(self.sources.iter().map(PathBuf::as_path))
+    }
+
+    /// Fails if the proof at `result` belongs to other inputs.
+    pub fn check_origin(&self, result: &Path, new_files: &NewFiles) -> anyhow::Result<()> {
+        self.origin(new_files).check_by(result, || {
+            let parts = (0..self.cut.parts.len()).map(|it| self.cut.write(it, &mut io::sink()));
+            Some(content_of(parts.collect::<io::Result<Vec<_>>>().ok()?))
+        })
+    }
+}
+
+/// Returns the digest that stands for the content of a job's inputs, from those of its parts.
+pub fn content_of(parts: impl IntoIterator<Item = Digest>) -> Digest {
+    let mut hasher = Hasher::default();
+    parts.into_iter().for_each(|part| hasher.update(part.as_bytes()));
+    hasher.finish()
 }
 
 /// The contents of pipes and of gzip files, which are deleted on drop.
@@ -68,8 +93,10 @@ impl InputCopies {
             }
             inputs.push(input);
         }
-        let job = |name, inputs| {
-            Ok(NamedCut { name, cut: CutInputs::of(inputs, args.split.unwrap_or(0))?.into() })
+        let job = |name: PathBuf, inputs| {
+            let sources = if args.reduce.is_some() { named.to_vec() } else { vec![name.clone()] };
+            let cut = CutInputs::of(inputs, args.split.unwrap_or(0))?.into();
+            Ok(NamedCut { name, sources, cut })
         };
         match (&args.reduce, named) {
             (None, _) => files

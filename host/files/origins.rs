@@ -1,0 +1,161 @@
+//! `ResultOrigin`: the input that a result belongs to. Inputs of one name have results of one name,
+//! and a command may replace only the result of its own input.
+//!
+//! An input is the same if its absolute path is, or its path from the result, as after a move of
+//! the whole project, or its content. A result of unknown origin belongs to any input.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+use compute_base::digest::Digest;
+use compute_base::private_file;
+use compute_base::storage::digest_of;
+use compute_proof::{JSON_BYTES_MAX, SliceProof};
+
+use crate::made_files::MadeFiles;
+use crate::used_files::directory_of;
+
+pub struct ResultOrigin<'a> {
+    made: &'a MadeFiles,
+    /// One path, or all those of a result that joins several.
+    sources: Vec<&'a Path>,
+    /// Distinguishes the results of one path.
+    args: &'a [u8],
+}
+
+/// A fact about a result. Its [mark](Self::mark) is in the lists of [`MadeFiles`].
+enum OriginFact {
+    /// The origin is recorded.
+    Known,
+    /// An input's absolute path, or its name if it is no file, and then the arguments.
+    Path(Vec<u8>),
+    /// The same with the path from the result's directory.
+    RelativePath(Vec<u8>),
+    Content(Digest),
+    /// The number of inputs, if there are several.
+    Count(usize),
+}
+
+impl<'a> ResultOrigin<'a> {
+    pub(crate) const fn new(made: &'a MadeFiles, sources: Vec<&'a Path>) -> Self {
+        Self { made, sources, args: &[] }
+    }
+
+    #[must_use]
+    pub fn with_args(self, args: &'a [u8]) -> Self {
+        Self { args, ..self }
+    }
+
+    /// Fails if the file at `result` belongs to another input.
+    pub fn check(&self, result: &Path) -> anyhow::Result<()> {
+        self.check_by(result, || digest_of_file(self.sources.first()?))
+    }
+
+    /// Does the same for an input whose content has the digest that `content` returns.
+    pub fn check_by(
+        &self,
+        result: &Path,
+        content: impl FnOnce() -> Option<Digest>,
+    ) -> anyhow::Result<()> {
+        digest_of_file(result).map_or(Ok(()), |there| self.check_file(result, &there, content))
+    }
+
+    /// Records that the file with the digest `new`, which is about to be written to `result`, is of
+    /// this input. Fails if another command has meanwhile written the result of another input.
+    pub fn claim(&self, result: &Path, new: &Digest, content: Digest) -> anyhow::Result<()> {
+        let there = digest_of_file(result);
+        if let Some(there) = there.filter(|there| there != new) {
+            self.check_file(result, &there, || Some(content))?;
+        }
+        let mut facts = vec![OriginFact::Content(content)];
+        facts.extend(self.sources.iter().flat_map(|source| self.paths(source, result)));
+        if self.sources.len() > 1 {
+            facts.push(OriginFact::Count(self.sources.len()));
+        }
+        facts.push(OriginFact::Known);
+        // A repeated command must not fill the lists. To look for a new mark would read one.
+        let is_recorded = |mark: &Digest| there == Some(*new) && self.made.contains(mark);
+        let mut marks = facts.iter().map(|fact| fact.mark(new)).filter(|mark| !is_recorded(mark));
+        // If this fails, the origin stays unknown.
+        let _ = marks.try_for_each(|mark| self.made.add(&mark));
+        Ok(())
+    }
+
+    fn check_file(
+        &self,
+        result: &Path,
+        there: &Digest,
+        content: impl FnOnce() -> Option<Digest>,
+    ) -> anyhow::Result<()> {
+        let holds = |fact: OriginFact| self.made.contains(&fact.mark(there));
+        if !holds(OriginFact::Known) {
+            return Ok(());
+        }
+        let is_shared = |source: &&&Path| self.paths(source, result).into_iter().any(holds);
+        let shared = self.sources.iter().filter(is_shared).count();
+        // A pattern of the shell may match fewer files than before, or more.
+        if shared == self.sources.len() || holds(OriginFact::Count(shared)) {
+            return Ok(());
+        }
+        // Up to 0.7.0, only a proof recorded the content.
+        let proved = || proof_at(result).map(|proof| proof.job().input.blake3);
+        if content().is_some_and(|it| holds(OriginFact::Content(it)) || proved() == Some(it)) {
+            return Ok(());
+        }
+        let other = match self.sources[..] {
+            _ if !self.args.is_empty() => "another program, or of other arguments".to_owned(),
+            [only] => format!("another file than `{}`", only.display()),
+            _ => "other files".to_owned(),
+        };
+        bail!(
+            "`{}` is the result of {other}; choose another directory with --out, or remove that \
+            result",
+            result.display()
+        )
+    }
+
+    fn paths(&self, source: &Path, result: &Path) -> Vec<OriginFact> {
+        let with_args = |path: &Path| [path.as_os_str().as_encoded_bytes(), self.args].join(&0);
+        let Ok(absolute) = source.canonicalize() else {
+            return vec![OriginFact::Path(with_args(source))];
+        };
+        let mut facts = vec![OriginFact::Path(with_args(&absolute))];
+        facts.extend(path_from(result, source).map(|it| OriginFact::RelativePath(with_args(&it))));
+        facts
+    }
+}
+
+impl OriginFact {
+    /// Returns the digest that states this fact about the file with the digest `result`.
+    fn mark(&self, result: &Digest) -> Digest {
+        let (kind, value): (&[u8], &[u8]) = match self {
+            Self::Known => (b"origin", &[]),
+            Self::Path(path) => (b"origin", path),
+            Self::RelativePath(path) => (b"relative origin", path),
+            Self::Content(digest) => (b"content of origin", digest.as_bytes()),
+            Self::Count(count) => (b"count of origins", &(*count as u64).to_le_bytes()),
+        };
+        Digest::of(&[kind, result.as_bytes(), value].concat())
+    }
+}
+
+/// Returns the path of `source` from the directory of `result`. A link stands for itself, because
+/// tools such as git-annex point it to each new version of a file.
+fn path_from(result: &Path, source: &Path) -> Option<PathBuf> {
+    let from = directory_of(result).canonicalize().ok()?;
+    let to = match source.file_name() {
+        Some(name) => directory_of(source).canonicalize().ok()?.join(name),
+        None => source.canonicalize().ok()?,
+    };
+    let common = from.iter().zip(&to).take_while(|(one, other)| one == other).count();
+    let up = from.iter().skip(common).map(|_| "..".as_ref());
+    Some(up.chain(to.iter().skip(common)).collect())
+}
+
+fn digest_of_file(path: &Path) -> Option<Digest> {
+    private_file::open_regular(path).and_then(|mut file| digest_of(&mut file)).ok()
+}
+
+pub fn proof_at(path: &Path) -> Option<SliceProof> {
+    SliceProof::read(&private_file::read_shared(path, JSON_BYTES_MAX as u64).ok()?).ok()
+}

@@ -1,0 +1,112 @@
+//! A result is replaced only by that of the same input.
+
+use std::fs;
+use std::path::Path;
+
+use super::{ends, read, with_files};
+use crate::support::{TestNode, Workplace, root};
+
+const REFUSAL: &str = "is the result of another file";
+
+fn bytes_below(directory: &Path) -> Vec<Vec<u8>> {
+    let mut files: Vec<_> = directory.read_dir().unwrap().map(|it| it.unwrap().path()).collect();
+    files.sort();
+    files.iter().filter(|file| file.is_file()).map(|file| fs::read(file).unwrap()).collect()
+}
+
+/// Takes a command through the life of a project whose input `name` has these three versions.
+fn check_life(here: &Workplace, command: &str, name: &str, versions: [Vec<u8>; 3]) {
+    let run = |top: &str, month: &str| {
+        here.run(&format!("{command} {top}/{month}/{name} --out {top}/out"))
+    };
+    let mut results = Vec::new();
+    let mut replaces = |top: &str, month: &str, version: usize| {
+        here.file(format!("{top}/{month}/{name}"), &versions[version]);
+        let ran = run(top, month);
+        assert_eq!(ran.code, 0, "{command}, {top}/{month}: {ran:?}");
+        results.push(bytes_below(&here.path(top).join("out")));
+    };
+    replaces("first", "jan", 0);
+    replaces("first", "jan", 1);
+    fs::rename(here.path("first"), here.path("moved")).unwrap();
+    replaces("moved", "jan", 2);
+    fs::rename(here.path("moved/jan"), here.path("moved/january")).unwrap();
+    replaces("moved", "january", 2);
+    replaces("moved", "january", 0);
+    assert!(results[0] != results[1] && results[1] != results[2], "{command}");
+
+    here.file(format!("moved/feb/{name}"), &versions[1]);
+    run("moved", "feb").is_error(REFUSAL);
+    assert!(bytes_below(&here.path("moved/out")) == results[4], "{command}");
+    fs::remove_dir_all(here.path("moved/out")).unwrap();
+    assert_eq!(run("moved", "feb").code, 0, "{command}");
+    fs::remove_dir_all(here.path("moved")).unwrap();
+}
+
+fn texts() -> [Vec<u8>; 3] {
+    ["a\nb\n", "c\nd\n", "e\nf\n"].map(Vec::from)
+}
+
+#[test]
+fn run_replaces_only_the_result_of_the_same_input() {
+    for options in ["", " --split 2", " --reduce copy.wat", " --split 2 --reduce copy.wat"] {
+        check_life(&with_files(""), &format!("run copy.wat{options}"), "sales", texts());
+    }
+}
+
+#[test]
+fn a_remote_replaces_only_the_result_of_the_same_input() {
+    let here = with_files("");
+    let node = TestNode::start_in(&here);
+    here.file("token", here.run("token new shop --right run --right upload --save").stdout);
+    let (url, key) = (node.url(), here.public_key());
+    here.run(&format!("remote add far {url} --key {key} --token-file token --data-dir buyer"));
+    check_life(&here, "run copy.wat --on far --data-dir buyer", "sales", texts());
+}
+
+#[test]
+fn images_replace_only_the_result_of_the_same_input() {
+    let here = with_files("");
+    let digits = |name: &str| fs::read(root().join("examples/digits").join(name)).unwrap();
+    here.file("digits.onnx", digits("digits.onnx"));
+    for command in ["convert --to jpg", "convert --to jpg --to webp --proof", "infer digits.onnx"] {
+        let versions = [2, 4, 7].map(|digit| digits(&format!("drawn-{digit}.png")));
+        check_life(&here, command, "IMG_0001.png", versions);
+    }
+}
+
+#[test]
+fn a_video_replaces_only_the_result_of_the_same_input() {
+    let here = with_files("");
+    let clip = |name| fs::read(root().join("tests/releases/37d1d10b").join(name)).unwrap();
+    here.file("jan/clip.mp4", clip("clip.mp4"));
+    here.file("feb/clip.webm", clip("clip.webm"));
+    let convert = |file, to| here.node(["convert", file, "--to", to, "--out", "out"]);
+    assert_eq!(convert("jan/clip.mp4", "mp4 16 to=0.2s").code, 0);
+    let first = bytes_below(&here.path("out"));
+    convert("feb/clip.webm", "mp4 16 to=0.2s").is_error(REFUSAL);
+    assert!(bytes_below(&here.path("out")) == first);
+    assert_eq!(convert("jan/clip.mp4", "mp4 32 to=0.2s").code, 0);
+    assert!(bytes_below(&here.path("out")) != first);
+}
+
+#[test]
+fn a_reduced_list_of_files_may_grow_or_shrink() {
+    let here = with_files("a b c d");
+    let reduce = |files| format!("run copy.wat --reduce copy.wat {files} --out out");
+    for files in ["a b", "a b c", "b c"] {
+        ends(&here, &reduce(files), 0);
+    }
+    for files in ["a d", "b d"] {
+        here.run(&reduce(files)).is_error("is the result of other files");
+    }
+    assert_eq!(read(&here, "out/reduced.output"), "b\nc\n");
+}
+
+#[test]
+fn one_refused_input_keeps_the_others_from_running() {
+    let here = with_files("jan/z feb/a feb/z");
+    ends(&here, "run copy.wat jan --out out", 0);
+    here.run("run copy.wat feb --out out").is_error(REFUSAL);
+    assert!(!here.path("out/a.proof").exists());
+}
