@@ -116,6 +116,18 @@ fn a_report_lists_each_refusal_of_a_module() {
 }
 
 #[test]
+fn a_library_may_be_a_program_that_runs_in_initialize() {
+    for (export, is_named) in [("_initialize", true), ("other", false)] {
+        let wat =
+            format!("(module {MEMORY} (func (export \"main\")) (func (export \"{export}\")))");
+        let report = GateReport::of(&wat::parse_str(&wat).unwrap(), &GateLimits::DEFAULT);
+        let reason = report.reason().unwrap();
+        assert!(reason.contains("it is a library"), "{reason}");
+        assert_eq!(reason.contains("runs in `_initialize`"), is_named, "{reason}");
+    }
+}
+
+#[test]
 fn a_report_describes_an_admitted_module() {
     let of = |fields: &str| {
         GateReport::of(&wat::parse_str(format!("(module {fields})")).unwrap(), &GateLimits::DEFAULT)

@@ -146,10 +146,15 @@ impl GateReport {
         }
         let is_plugin = self.imports.iter().any(|(module, _)| module.starts_with(EXTISM));
         let option = if is_plugin { "--invoke FUNCTION" } else { "--driver FILE" };
-        Some(format!(
+        let mut advice = format!(
             "it is a library with the functions {functions}; `run` and `module upload` link it \
             with `{option}`, as docs/drivers.md shows"
-        ))
+        );
+        if !is_plugin && self.exports.iter().any(|export| export == "_initialize") {
+            advice += "; if it is a program whose `main` runs in `_initialize`, as with older \
+                Kotlin compilers, export an empty function `_start` instead";
+        }
+        Some(advice)
     }
 
     /// Creates a report with one refusal, without reading more of the module.
