@@ -28,6 +28,7 @@ const WORKLOADS: &[(&str, &str)] = &[
     ("language", "f7c09391369b9f87616c95db822d4b89e13855a8f311e3615d2027575b5a76de"),
     ("onnx", "3c9091779dfd5ac072f4e19dbb2078ab4eb827e934016aaa70c87df396a745da"),
     ("onnx", "663922b94f70d8fbd76cae90a1f65f1ee98adfd5ad790f76d59b45810fb2dc87"),
+    ("onnx", "8ab79eed2675022bdc53bee14c2a09ee2b3114ab28485a2c6a4aab486c42058e"),
 ];
 
 /// The interpreters that `node module get` fetches.

@@ -95,6 +95,22 @@ fn each_example_has_the_output_in_the_manual() {
 }
 
 #[test]
+fn a_classifier_writes_its_scores_in_the_chosen_format() {
+    let here = Workplace::new();
+    here.file("7.png", std::fs::read(root().join("examples/digits/drawn-7.png")).unwrap());
+    for (format, magic) in [("npy", &b"\x93NUMPY"[..]), ("npz", b"PK")] {
+        let option = format!("output={format}");
+        infer(&here, &["7.png", "--arg", &option, "--out", "out"]).output();
+        let written = std::fs::read(here.path(format!("out/7.png.{format}"))).unwrap();
+        assert!(written.starts_with(magic), "{format}");
+        let ran = infer(&here, &["7.png", "--arg", &option, "--out", "out", "--top", "1"]);
+        assert!(ran.code == 1 && ran.stderr.contains("`output=json`"), "{ran:?}");
+    }
+    let scores = elements(&std::fs::read(here.path("out/7.png.npy")).unwrap());
+    assert_eq!((0..10).max_by(|one, other| scores[*one].total_cmp(&scores[*other])), Some(7));
+}
+
+#[test]
 fn the_output_has_the_format_and_the_rows_of_the_input() {
     let here = Workplace::new();
     let rows = [stroke(), stroke().into_iter().rev().collect(), vec![0.25; 28 * 28]];

@@ -155,6 +155,21 @@ fn proofs_of_f98a293d_are_verified() {
 
 /// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
 #[test]
+fn an_inference_of_b6c19bde_is_verified() {
+    let here = Workplace::sharing_code();
+    add_released_module(&here, "b6c19bde", "onnx");
+    let [proof, image, model] = [
+        "tests/releases/b6c19bde/drawn-7.png.json.proof",
+        "examples/digits/drawn-7.png",
+        "examples/digits/digits.onnx",
+    ]
+    .map(|name| root().join(name).display().to_string());
+    let verified =
+        here.node(["verify", &proof, &image, "--model", &model, "--engines", verify_engine()]);
+    assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
+}
+
+#[test]
 fn proofs_of_b7dcbe88_are_verified() {
     let here = unpack("b7dcbe88-proofs", Workplace::sharing_code());
     add_released_module(&here, "f98a293d", "image");

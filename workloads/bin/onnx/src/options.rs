@@ -186,6 +186,13 @@ impl Default for Options {
     }
 }
 
+impl Options {
+    /// Returns whether the output format holds only tensors, and no classes.
+    pub fn wants_tensors(&self) -> bool {
+        matches!(self.output, Some(Format::Npy | Format::Npz))
+    }
+}
+
 /// Parses all arguments. `image` has the model's defaults.
 pub fn parse(arguments: &[String], image: ImageOptions) -> Result<Options, Failure> {
     let mut options = Options { image, ..Options::default() };
@@ -200,6 +207,13 @@ pub fn parse(arguments: &[String], image: ImageOptions) -> Result<Options, Failu
             }
             _ => OPTIONS.apply(&mut options, [argument])?,
         }
+    }
+    let wants_classes = options.top.is_some() || options.softmax || options.threshold.is_some();
+    if wants_classes && options.wants_tensors() {
+        return Err(Failure::usage(
+            "`top`, `softmax` and `threshold` give classes in JSON, but .npy and .npz hold the \
+             model's tensors; remove those options, or use `output=json`",
+        ));
     }
     Ok(options)
 }

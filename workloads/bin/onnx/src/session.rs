@@ -127,9 +127,10 @@ impl Session {
             return Ok(text.into_bytes());
         }
         if let Some(text) = self.top_classes(&request, &outputs)? {
-            return Ok(text.into_bytes());
-        }
-        if let Some(tokens) = tokens
+            if !self.options.wants_tensors() {
+                return Ok(text.into_bytes());
+            }
+        } else if let Some(tokens) = tokens
             && self.options.text.output != TextOutput::HiddenStates
         {
             outputs = embedding::pool(outputs, tokens, &self.embedder)?;
@@ -170,9 +171,8 @@ impl Session {
         request: &Request,
         outputs: &[NamedTensor],
     ) -> Result<Option<String>, Failure> {
-        let Options { top, threshold, output, .. } = self.options;
-        let is_wanted = self.task == Task::ObjectDetection
-            && !matches!(output, Some(Format::Npy | Format::Npz));
+        let Options { top, threshold, .. } = self.options;
+        let is_wanted = self.task == Task::ObjectDetection && !self.options.wants_tensors();
         match &request.viewport {
             Some(viewport) if is_wanted => {
                 let top = top.unwrap_or(usize::MAX);
@@ -189,10 +189,10 @@ impl Session {
         request: &Request,
         outputs: &[NamedTensor],
     ) -> Result<Option<String>, Failure> {
-        let Options { top, softmax, output, ref text, .. } = self.options;
+        let Options { top, softmax, ref text, .. } = self.options;
         let is_wanted = top.is_none_or(|top| top == 1)
             && !(softmax || text.raw || text.output == TextOutput::HiddenStates)
-            && !matches!(output, Some(Format::Npy | Format::Npz));
+            && !self.options.wants_tensors();
         let is_tagged = |logits: &&Tensor| logits.rank() == 3 && self.is_classified(logits);
         match (&request.tokens, classification::find_scores(outputs).filter(is_tagged)) {
             (Some(text), Some(logits)) if is_wanted && is_logits(outputs) && !text.is_pair => {
