@@ -29,7 +29,7 @@ class SplitTest(NodeTest):
         self.assertEqual((result.parts, result.output), (2, b"a,b\n1,bbbbbbbb\na,b\n2,cccccccc\n"))
         result.save(self.here / "out/table")
         self.assertEqual((self.here / "out/table.parts").read_bytes(), result.output)
-        joined = self.node.split(module, table.read_bytes(), 16)
+        joined = self.node.split(module, table.read_bytes(), 16, records="lines")
         self.assertEqual((joined.output, joined.part_outputs), (table.read_bytes(), None))
         with self.assertRaisesRegex(GuestFailed, "part 1: .* gas"):
             self.node.split(module, table, 16, gas=1)
@@ -54,13 +54,14 @@ class SplitTest(NodeTest):
         job.remove()
         self.assertRaises(NodeError, job.status)
 
-    def test_a_table_that_is_cut_into_lines_warns(self) -> None:
+    def test_a_table_without_a_name_is_cut_by_its_content(self) -> None:
         table = b"city,count\n" + b"Oslo,12\nRome,7\n" * 9
-        with self.assertWarnsRegex(UserWarning, "records"):
+        with self.assertWarnsRegex(UserWarning, "the same line"):
             result = self.node.split("echo", table, 64)
-        with self.assertWarnsRegex(UserWarning, "records"):
+        self.assertEqual((result.parts, result.output.count(b"city,count\n")), (3, 3))
+        with self.assertWarnsRegex(UserWarning, "the same line"):
             queued = self.node.submit_split("echo", table, 64).wait()
-        self.assertEqual((queued.output, queued.warnings), (table, result.warnings))
+        self.assertEqual((queued.output, queued.warnings), (result.output, result.warnings))
 
     def test_fastq_is_cut_between_its_records(self) -> None:
         reads = self.here / "reads.fq"
