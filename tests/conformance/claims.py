@@ -102,8 +102,6 @@ EXCEPTIONS = {
     # A browser confirms by name those that a page has.
     "page page conversion: result/data.??g missing": CONFIRMED,
     "chromium page conversion: result/data.??g missing": CONFIRMED,
-    # Each proof of a directory has its own verdict, which is on the claim if its output is missing.
-    "verify loose directory: *.output missing": PARTLY,
 }
 
 

@@ -45,7 +45,7 @@ class Order:
 
     def reduced(self) -> None:
         write(self.seller.work, {"job/reduce.wasm": guest("echo", f"{self.colour} sum ")})
-        self.job("echo", "--split=16", "--reduce=job/reduce.wasm")
+        self.job("echo", "--split=16", "--records=lines", "--reduce=job/reduce.wasm")
 
     def reduced_tree(self) -> None:
         """Reduces a compressed table with backslash escapes to several files."""
