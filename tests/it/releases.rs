@@ -12,7 +12,7 @@ use compute_host::prices::{Lane, Settings, SharedBoard};
 use crate::support::{TestNode, Workplace, root};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
-const OFFERED_MS: [(&str, u64); 9] = [
+const OFFERED_MS: [(&str, u64); 10] = [
     ("40de36c", 1_797_806_400_000),
     ("4e559fe", 1_797_806_400_000),
     ("994d714", 1_797_927_600_000),
@@ -22,10 +22,11 @@ const OFFERED_MS: [(&str, u64); 9] = [
     ("ae8376b4", 1_798_709_700_000),
     ("240f7211", 1_798_815_000_000),
     ("b22c2adf", 1_798_983_700_000),
+    ("b6c19bde", 1_799_121_800_000),
 ];
 
 /// The version that each release prints.
-const VERSIONS: [(&str, &str); 8] = [
+const VERSIONS: [(&str, &str); 9] = [
     ("4e559fe", "0.1.0"),
     ("994d714", "0.2.0"),
     ("37d1d10b", "0.2.0"),
@@ -34,6 +35,7 @@ const VERSIONS: [(&str, &str); 8] = [
     ("ae8376b4", "0.4.0"),
     ("240f7211", "0.5.0"),
     ("b22c2adf", "0.6.0"),
+    ("b6c19bde", "0.7.0"),
 ];
 
 /// Result of the module `words` on [`LINES`], from the program that wrote the archive.
@@ -106,6 +108,17 @@ fn the_version_is_that_of_no_release() {
         let (_, version) = release.unwrap_or_else(|| panic!("add {commit} to VERSIONS"));
         assert_ne!(env!("CARGO_PKG_VERSION"), version, "raise the version after {commit}");
     }
+}
+
+#[test]
+fn data_of_b6c19bde_opens_whole() {
+    let tasks = [
+        "703ed7f4f7ea02627f528ff40e881f5f",
+        "429baea424ed336d7a930e4a36e9ad98",
+        "62fe98f983ca6e868b6eacc0bf8b9be2",
+        "3863d35119d5cd7391a0826f3402a0ed",
+    ];
+    assert_has_proof(&opened_whole("b6c19bde", tasks));
 }
 
 #[test]
@@ -305,6 +318,31 @@ fn a_search_resumes_from_a_corpus_of_b22c2adf() {
     let compare = "compare search/old.wat search/new.wat search/year.txt --engines winch";
     let ran = here.run(&format!("{compare} --search=1 --corpus search/corpus"));
     assert!(ran.code == 1 && ran.stdout.contains("difference-abcfe76e6ab9"), "{ran:?}");
+}
+
+/// The backup has a manifest, the history of a name, and `rights` and `[films]` in its config.
+#[test]
+fn a_node_starts_from_a_backup_of_b6c19bde() {
+    let here = unpack("b6c19bde-proofs", written_by("b6c19bde-backup"));
+    std::fs::rename(here.path("backup"), here.path("node-data")).unwrap();
+    printed(&here, "fsck");
+    printed(&here, "module rollback tool");
+    assert!(printed(&here, "run tool results/input.txt --out -").contains("\"words\":2"));
+    assert!(printed(&here, "list --module tool --json").contains("input.txt"));
+
+    let node = TestNode::start_in(&here);
+    let secret = std::fs::read_to_string(here.path("ann.token")).unwrap();
+    let headers = [("authorization", &*format!("Bearer {}", secret.trim()))];
+    assert_eq!(node.request("POST /v1/slices?workload=transcode", &headers, b"a").status(), 200);
+}
+
+#[test]
+fn a_finding_that_b6c19bde_has_accepted_stays_accepted() {
+    let here = written_by("b6c19bde-proofs");
+    let compare = "compare search/old.wat search/new.wat search/year.txt --engines winch";
+    let search = format!("{compare} --search=2000 --corpus search/corpus");
+    printed(&here, &format!("{search} --accept search/known"));
+    assert_eq!(here.run(&search).code, 1);
 }
 
 /// The proof of `a` is in the database, and those of `b` and `c` are in `proofs.recent`.

@@ -26,6 +26,20 @@ fn are_equal_folders(here: &Workplace, sent: &str, received: &str) -> bool {
     diff.output().unwrap().status.success()
 }
 
+/// The office has pruned its bundles, and an edit in its inbox was displaced. An increment is pending.
+#[test]
+fn the_couriers_of_b6c19bde_go_on() {
+    let here = written_by("b6c19bde-courier");
+    let office = start_office(&here, "127.0.0.1:8221", &["--inbox", "Inbox"]);
+    assert!(printed(&here, "--data-dir office courier list --received").contains("conflict"));
+    printed(&here, "--data-dir laptop courier flush");
+    wait_until("the folder", || are_equal_folders(&here, "field", "Inbox/laptop/field"));
+
+    assert_eq!(office.stop(), 0);
+    printed(&here, "--data-dir laptop fsck");
+    printed(&here, "--data-dir office fsck");
+}
+
 /// The office has pruned one increment. Another one is on a stick, and a third is pending.
 #[test]
 fn the_couriers_of_b22c2adf_go_on() {
