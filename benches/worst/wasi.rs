@@ -240,7 +240,7 @@ impl Readings {
             let work = Invocation {
                 args: texts(ARGS_BYTES).into(),
                 assets: [Asset::new(vec![0; iterations]), self.tree.clone()].into(),
-                world: WorldStart { settings: Arc::new(settings.clone()), random_key: None },
+                world: WorldStart { settings: Arc::new(settings.clone()), ..WorldStart::default() },
                 ..Invocation::new(Box::new(input), Limits { gas: 1 << 40, ..Limits::DEFAULT })
             };
             let before = cpu_ns();

@@ -3,6 +3,7 @@
 use std::path::{Component, Path};
 
 use anyhow::{Context as _, ensure};
+use compute_files::git::{from_top, is_ignored_by};
 use ignore::WalkBuilder;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
@@ -139,20 +140,4 @@ fn covers(patterns: &[FilePattern], path: &str) -> bool {
         let matchers = patterns.iter().map(|it| &it.matcher);
         is_ignored_by(matchers, Path::new(""), path)
     })
-}
-
-/// Returns whether the last of the rules that match a path below `top` ignores it.
-pub fn is_ignored_by<'a>(
-    rules: impl DoubleEndedIterator<Item = &'a Gitignore>,
-    top: &Path,
-    path: &str,
-) -> bool {
-    let whole = top.join(path.trim_end_matches('/'));
-    let mut matches = rules.rev().map(|it| it.matched(&whole, path.ends_with('/')));
-    matches.find(|found| !found.is_none()).is_some_and(|found| found.is_ignore())
-}
-
-/// Returns the directories above a path, each with its `/`, and then the path.
-pub fn from_top(path: &str) -> impl Iterator<Item = &str> {
-    path.trim_end_matches('/').match_indices('/').map(|(at, _)| &path[..=at]).chain([path])
 }

@@ -1,36 +1,39 @@
-//! `LeakWatch`: warns the user of `node mcp` before files leave the directory.
+//! `LeakWatch`: keeps the sensitive files of `node mcp` from a remote, and warns of the journal.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
-use crate::file_rules::{FileRules, from_top};
-use crate::git::tracks_journal;
+use crate::file_rules::FileRules;
 use crate::journal::Journal;
 use crate::listing::FileListing;
-use crate::sensitive::{LISTED_MAX, SensitiveFiles, files_of_steps, name_list};
+use crate::sensitive::{files_of_steps, record};
+use compute_files::git::{from_top, tracks};
+use compute_files::sensitive::{SensitiveFiles, name_list};
 
+/// Whether a step may get the sensitive files of the directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum StepPlace {
-    Local,
-    Remote,
+pub enum SensitiveAccess {
+    /// The steps run here, or the user has consented.
+    Allowed,
+    Refused,
 }
 
 pub struct LeakWatch {
     top: PathBuf,
     pub(crate) rules: FileRules,
-    place: StepPlace,
-    print: fn(&str),
-    warnings: Mutex<LeakWarnings>,
+    access: SensitiveAccess,
+    returned: Mutex<ReturnedFiles>,
+    /// The warnings that no result of the tool has had yet.
+    warnings: Mutex<Vec<String>>,
 }
 
-#[derive(Default)]
-struct LeakWarnings {
-    printed: SensitiveFiles,
-    /// The files and the other warnings that no result of the tool has had yet.
-    unreported: SensitiveFiles,
-    others: Vec<String>,
+/// The files that the steps of this process have written. The remote knows them.
+struct ReturnedFiles {
+    paths: HashSet<String>,
+    /// The last step whose files are either in `paths`, or from an earlier process.
+    step: u64,
 }
 
 impl LeakWatch {
@@ -38,54 +41,63 @@ impl LeakWatch {
     pub fn start(
         directory: &Path,
         rules: &FileRules,
-        place: StepPlace,
+        access: SensitiveAccess,
         print: fn(&str),
     ) -> anyhow::Result<Self> {
         let top = directory.canonicalize()?;
-        let mut others = rules.unmatched(&top);
-        if tracks_journal(&top) == Some(true) {
-            others.push(format!(
+        let journal = Journal::of(&top);
+        let mut warnings = rules.unmatched(&top);
+        let first = journal.as_ref().map(|journal| journal.path(1, "json"));
+        if first.and_then(|first| tracks(&top, &first, "ion/000001.json")) == Some(true) {
+            warnings.push(format!(
                 "git tracks `.session`, which has a copy of each file that a step has seen; run \
                 `git rm -r --cached .session` in `{}`. Earlier commits keep their copies",
                 top.display()
             ));
         }
-        others.extend(excluded_late(&top, rules));
-        others.iter().for_each(|warning| print(warning));
-        let warnings = Mutex::new(LeakWarnings { others, ..LeakWarnings::default() });
-        Ok(Self { top, rules: rules.clone(), place, print, warnings })
+        warnings.extend(excluded_late(&top, rules));
+        warnings.iter().for_each(|warning| print(warning));
+        let step = journal.map_or(Ok(0), |journal| journal.steps())?;
+        let returned = Mutex::new(ReturnedFiles { paths: HashSet::new(), step });
+        Ok(Self { top, rules: rules.clone(), access, returned, warnings: Mutex::new(warnings) })
     }
 
-    /// Names each sensitive file once, if a remote will get it.
-    pub(crate) fn announce(&self, listing: &FileListing) -> SensitiveFiles {
+    /// Returns the sensitive files of a listing. Fails if the next step may not get one of them.
+    pub(crate) fn check(&self, listing: &FileListing) -> anyhow::Result<SensitiveFiles> {
         let files = SensitiveFiles::among(&self.top, listing.entries.keys());
-        if self.place == StepPlace::Remote {
-            let mut warnings = self.warnings.lock();
-            let new = warnings.printed.add(files.clone());
-            upload_warning(&new, usize::MAX).inspect(|warning| (self.print)(warning));
-            warnings.unreported.add(new);
+        if self.access == SensitiveAccess::Refused && !files.is_empty() {
+            let mut returned = self.returned.lock();
+            returned.update(&self.top)?;
+            let unknown = files.clone().filter(|path| !returned.paths.contains(path));
+            unknown.refuse("the remote", "start `mcp` with --exclude PATTERN")?;
         }
-        files
+        Ok(files)
     }
 
     /// The caller holds the lock of the journal.
     pub(crate) fn before_step(&self, listing: &FileListing) -> anyhow::Result<()> {
-        self.announce(listing).record(&self.top)
+        record(self.check(listing)?, &self.top)
     }
 
     /// Returns the new warnings for a result, because few users see a server's standard error.
     pub(crate) fn take_notes(&self) -> Vec<String> {
         let mut warnings = self.warnings.lock();
-        let upload = upload_warning(&std::mem::take(&mut warnings.unreported), LISTED_MAX);
-        let all = upload.into_iter().chain(warnings.others.drain(..));
-        all.map(|warning| format!("Tell the user: {warning}.")).collect()
+        warnings.drain(..).map(|warning| format!("Tell the user: {warning}.")).collect()
     }
 }
 
-fn upload_warning(files: &SensitiveFiles, names_max: usize) -> Option<String> {
-    let remedy = "to keep a file on this machine, start `mcp` with --exclude PATTERN";
-    let names = files.describe(names_max);
-    (!files.is_empty()).then(|| format!("each call sends the remote {names}; {remedy}"))
+impl ReturnedFiles {
+    fn update(&mut self, top: &Path) -> anyhow::Result<()> {
+        let Some(journal) = Journal::of(top) else { return Ok(()) };
+        let last = journal.steps()?;
+        for number in self.step + 1..=last {
+            let step = journal.step(number)?;
+            let files = step.output().into_iter().flat_map(|it| [it.files, it.strays].concat());
+            self.paths.extend(files.map(|(path, _)| path));
+        }
+        self.step = last;
+        Ok(())
+    }
 }
 
 fn excluded_late(top: &Path, rules: &FileRules) -> Option<String> {
@@ -103,7 +115,7 @@ fn excluded_late(top: &Path, rules: &FileRules) -> Option<String> {
         format!(
             "earlier steps have files that are now excluded ({}), so they stay in the journal, its \
             packs and perhaps its variables; remove `.session` to begin without them",
-            name_list(&excluded, LISTED_MAX)
+            name_list(&excluded)
         )
     })
 }

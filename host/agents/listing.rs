@@ -9,9 +9,10 @@ use std::path::Path;
 
 use ignore::gitignore::Gitignore;
 
-use crate::file_rules::{FileRules, from_top, is_ignored_by};
+use crate::file_rules::FileRules;
 use compute_base::text::short_list;
 use compute_base::time::unix_ms;
+use compute_files::git::{from_top, is_ignored_by};
 use compute_view::session::{FILES_BYTES_MAX, FILES_MAX};
 use compute_write_back::GuestView;
 

@@ -20,6 +20,7 @@ use crate::write_back::ProposedStep;
 use compute_base::binary::Binary;
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
+use compute_base::random::random_bytes;
 use compute_base::time::system_clock;
 use compute_interface::client::NodeClient;
 use compute_jobs::job::{LimitsChoice, PolicyChoice};
@@ -122,8 +123,7 @@ impl PythonSession {
     pub fn watch(&self, watch: &Arc<LeakWatch>) -> anyhow::Result<()> {
         let workspace = &mut self.0.blocking_lock().workspace;
         workspace.watch = Some(watch.clone());
-        watch.announce(&workspace.list()?);
-        Ok(())
+        watch.check(&workspace.list()?).map(drop)
     }
 
     /// Waits until no step runs.
@@ -298,6 +298,7 @@ impl PreparedStep {
                 .unwrap_or(Limits::DEFAULT.output_bytes),
             directory: workspace.users_path(),
             time_zone: time_zone.filter(|_| version > STEP_VERSION_DEFAULT),
+            nonce: Some(Digest::from(random_bytes::<32>()?)),
         };
         agent.begin(&workspace.journal, last + 1, &head);
         Ok(Self { session, _lock: lock, number: last + 1, chosen, head, listing, notes })

@@ -83,7 +83,7 @@ struct Cli {
 enum NodeCommand {
     #[command(flatten)]
     Short(ComputeCommand),
-    /// Run a program as a deterministic tool; its random bytes are no secret
+    /// Run a program as a tool, on a private copy of your files
     #[command(after_help = EXEC_EXAMPLES)]
     Exec(Deferred<Box<ExecArgs>>),
     /// The prefix that these commands had in earlier releases; they also work without it

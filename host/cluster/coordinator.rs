@@ -396,6 +396,7 @@ impl Coordinator {
                 input_name: String::new(),
                 ..(*settings.world).clone()
             },
+            unpinned: options.unpinned,
             limits: Limits {
                 log_bytes: settings.limits.log_bytes.min(message::SENT_LOG_BYTES_MAX),
                 ..settings.limits

@@ -316,7 +316,8 @@ impl Member {
         };
         let spec = JobSpec { workload, settings };
         let timeout = head.timeout_ms.map(Duration::from_millis);
-        let options = RunOptions { tenant, timeout, ..RunOptions::default() };
+        let options =
+            RunOptions { tenant, timeout, unpinned: head.unpinned, ..RunOptions::default() };
         Ok(SharedJob { spec, options, _assets: assets })
     }
 

@@ -24,7 +24,7 @@ use crate::job::OwnerName;
 use crate::key::PublicKey;
 use crate::limits::Limits;
 use crate::proof::Blob;
-use crate::sandbox::WorldSettings;
+use crate::sandbox::{SeedAndTime, WorldSettings};
 
 /// Asks all members for a [`Heartbeat`].
 pub const DISCOVER: &str = "cluster.who";
@@ -158,6 +158,9 @@ pub struct BatchHead {
     pub assets: Vec<Digest>,
     /// The settings of the world, without the environment and the name of the input.
     pub world: WorldSettings,
+    /// The settings of `world` that differ from batch to batch, for the member's snapshots.
+    #[serde(default)]
+    pub unpinned: SeedAndTime,
     pub limits: Limits,
     pub timeout_ms: Option<u64>,
     pub slices: Vec<BatchSlice>,

@@ -5,6 +5,7 @@ mod job;
 mod changes;
 mod diff;
 mod streams;
+mod preview;
 mod write;
 mod save;
 
@@ -12,9 +13,10 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use self::changes::ChangesArchive;
+use self::changes::{ChangesArchive, GuestChange};
 use self::job::ProcessJob;
 pub use self::options::{EXEC_EXAMPLES, ExecArgs};
+use self::preview::{PreviewSlot, ShownRun};
 use self::save::SavedResult;
 use self::streams::StreamPrinter;
 use self::write::CheckedChanges;
@@ -51,8 +53,23 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     args.check()?;
     let records = PlanRecords::in_state(&session.state);
     records.recover()?;
+    let new_out = args.out.as_deref().filter(|out| !out.exists());
     args.out.as_deref().map(make_output_directory).transpose()?;
     let mut job = ProcessJob::new(args, session)?;
+    if let Err(refusal) = save::check_pack(args, &job.project) {
+        // An empty directory that stays does no harm.
+        let _ = new_out.map(std::fs::remove_dir);
+        return Err(refusal);
+    }
+    let slot = PreviewSlot::of(args, &job, &session.state)?;
+    let preview = match &slot {
+        Some(slot) if args.write => slot.last()?,
+        _ => None,
+    };
+    if let Some(preview) = &preview {
+        preview.check_files(&job.project)?;
+        preview.pin(&mut job.request);
+    }
     let run_guest = async |client| run_guest(&mut job, args, &client, session).await;
     let Some(answer) = with_silent_client(session, run_guest)? else {
         return Ok(ExitStatus::Interrupted as u8);
@@ -65,6 +82,14 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let result = ChangesArchive::of(&answer.result)?;
     let changes = result.changes(&job.project)?;
     let code = exit_code(args, &answer.result);
+    let proof = &answer.result.proof;
+    let run = ShownRun { project: &job.project, proof, archive: &result, changes: &changes };
+    match (&slot, &preview) {
+        (_, Some(preview)) => preview.check_run(&run)?,
+        (Some(slot), _) if !args.write && shows_changes(args, &run) => slot.record(&run)?,
+        (Some(slot), _) if !args.write => drop(slot.clear()?),
+        _ => {}
+    }
     if args.diff {
         diff::print_all(&changes, &result.streams().output)?;
     }
@@ -75,6 +100,9 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     if let Some(out) = &args.out {
         SavedResult { args, job: &job, answer: &answer, session }.write(out)?;
     }
+    if let (Some(slot), Some(_)) = (&slot, &preview) {
+        slot.take()?;
+    }
     transaction.map(|transaction| transaction.apply(&records)).transpose()?;
     changes::list(&changes, args);
     if !args.write {
@@ -82,6 +110,12 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     }
     result.note_scratch(args);
     Ok(code)
+}
+
+/// Returns whether a run without `--write` tells what that option would do.
+fn shows_changes(args: &ExecArgs, run: &ShownRun<'_>) -> bool {
+    let has_exited = matches!(run.proof.outcome(), Outcome::Done | Outcome::Failed(_));
+    has_exited && (args.diff || run.changes.iter().any(GuestChange::differs))
 }
 
 /// Runs the guest without standard input. Only if it asks for that, reads it and starts again.

@@ -1,4 +1,4 @@
-//! `node module configure`: the files, the variables and the clock of a handler.
+//! `node module configure`: the files, the variables, the seed and the clock of a handler.
 
 use std::path::PathBuf;
 
@@ -6,6 +6,7 @@ use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::json;
 
+use super::pins::PinArgs;
 use super::{ExitStatus, guest, print_error, print_one};
 use compute_base::digest::Digest;
 use compute_files::tree;
@@ -25,8 +26,10 @@ pub struct HandlerArgs {
     /// A variable of the handler's environment; may be repeated
     #[arg(long = "env", value_name = "NAME=VALUE", value_parser = parse_variable)]
     environment: Vec<String>,
-    /// Start the handler's clock at the time of each request, so that no response is cached
-    #[arg(long)]
+    #[command(flatten)]
+    pins: PinArgs,
+    /// Start the handler's clock at the time of each request, also with --reproducible
+    #[arg(long, conflicts_with = "time")]
     request_time: bool,
 }
 
@@ -36,9 +39,13 @@ pub fn configure(args: &HandlerArgs, json: bool, session: &Session) -> anyhow::R
     let module = stored.find(&args.module).map_err(|error| guest::not_found(error, &stored))?;
     let root = args.root.as_ref().map(|root| tree::read(root, None)).transpose()?;
     let root = root.map(tree::PackedTree::into_bytes);
+    let mut pins = args.pins.pins();
+    if args.request_time {
+        pins.time_unix_ms = None;
+    }
     let settings = HandlerSettings {
         environment: args.environment.clone(),
-        request_time: args.request_time,
+        pins,
         root: root.as_deref().map(Digest::of),
     };
     session.node.create()?.check(root.as_ref().map_or(0, Vec::len) as u64)?;
@@ -53,10 +60,16 @@ pub fn configure(args: &HandlerArgs, json: bool, session: &Session) -> anyhow::R
         );
         print_error("note", &note);
     }
-    let HandlerSettings { environment, request_time, root } = settings;
+    let HandlerSettings { environment, pins, root } = settings;
     let names: Vec<&str> = environment.iter().filter_map(|it| it.split('=').next()).collect();
-    let object =
-        json!({ "digest": module, "root": root, "env": names, "request_time": request_time });
+    let object = json!({
+        "digest": module,
+        "root": root,
+        "env": names,
+        "seed": pins.seed,
+        "time_unix_ms": pins.time_unix_ms,
+        "request_time": pins.time_unix_ms.is_none(),
+    });
     print_one(json, &object, &format!("{module}  {}", args.module))
 }
 

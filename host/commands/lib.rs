@@ -13,6 +13,7 @@ pub mod guest;
 mod driver;
 mod program;
 mod place;
+mod pins;
 mod handler;
 mod runtime;
 mod module;

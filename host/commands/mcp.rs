@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 
 use super::{ExitStatus, guest, print, print_error, runtime};
 use compute_agents::{
-    ComponentTool, FileRules, LeakWatch, PythonSession, PythonTool, Runtimes, SessionDirectories,
-    StepPlace, ToolServer, python_data,
+    ComponentTool, FileRules, LeakWatch, PythonSession, PythonTool, Runtimes, SensitiveAccess,
+    SessionDirectories, ToolServer, python_data,
 };
 use compute_base::{file_lock, program};
 use compute_interface::client::{BlockingClient, NodeClient};
@@ -38,6 +38,9 @@ pub struct McpArgs {
     #[arg(long, value_name = "PATTERN", requires = "dir")]
     #[arg(num_args = 0..=1, default_missing_value = FileRules::ALL)]
     read_only: Vec<String>,
+    /// Let --on send the files that are private, or that git ignores
+    #[arg(long, requires = "dir", requires = "on")]
+    with_sensitive: bool,
     /// The runtime of `run_python`
     #[arg(long, value_name = "NAME", default_value = python_data::NAME, requires = "dir")]
     runtime: ModuleName,
@@ -88,11 +91,14 @@ fn python_tool(directory: &Path, args: &McpArgs, session: &Session) -> anyhow::R
     let data_dir = std::path::absolute(session.data_dir())?;
     let rules = FileRules::new(directory, &args.exclude, &args.read_only)?;
     let opened = PythonSession::open(directory)?;
-    let place = if session.remote.is_some() { StepPlace::Remote } else { StepPlace::Local };
+    let access = match session.remote.is_none() || args.with_sensitive {
+        true => SensitiveAccess::Allowed,
+        false => SensitiveAccess::Refused,
+    };
     let warn = |warning: &str| print_error("warning", &warning);
-    let watch = Arc::new(LeakWatch::start(directory, &rules, place, warn)?);
+    let watch = Arc::new(LeakWatch::start(directory, &rules, access, warn)?);
     opened.watch(&watch)?;
-    if place == StepPlace::Local {
+    if session.remote.is_none() {
         session.node.create()?;
     }
     if let Err(error) = SessionDirectories::in_state(&session.state).remember(directory) {

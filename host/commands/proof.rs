@@ -15,7 +15,7 @@ use clap::Subcommand;
 use serde_json::{Value, json};
 
 use self::check::{CHECK_EXAMPLES, CheckArgs};
-pub use self::disclosure::{Disclosure, EnvironmentArgs};
+pub use self::disclosure::{Disclosure, DisclosureArgs};
 use self::member::{MEMBER_EXAMPLES, MemberProofArgs};
 pub use self::pack::write_pack;
 use self::pack::{PACK_EXAMPLES, PackArgs};

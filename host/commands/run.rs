@@ -34,11 +34,11 @@ use compute_files::inputs::{InputFile, InputFilter, WantedFiles, sources_of};
 use compute_files::job_inputs::JobInputArgs;
 use compute_files::output_directory::make_output_directory;
 use compute_files::{FileLists, NewFiles, Spool, TreeFilter};
-use compute_jobs::job::{SliceId, USER_NAMES, built_in_named};
+use compute_jobs::job::{SliceId, USER_NAMES, WORLD_HEADING, built_in_named};
 use compute_jobs::modules::ModuleName;
 use compute_remote::{BatchArgs, Session, batch_files};
 use compute_runner::batch::{BatchFile, BatchRequest, GuestSource};
-use compute_sandbox::{OutputSource, WorldSettings};
+use compute_sandbox::{OutputSource, SeedAndTime, WorldSettings};
 
 /// The options that `-h` shows.
 const USUAL_OPTIONS: [&str; 13] = [
@@ -114,6 +114,9 @@ pub struct RunArgs {
     call: DriverArgs,
     #[command(flatten)]
     inputs: JobInputArgs,
+    /// Let --on send the files of --root that are private, lie in `.git`, or that git ignores
+    #[arg(help_heading = WORLD_HEADING, long, requires = "root", requires = "on")]
+    with_sensitive: bool,
     #[command(flatten)]
     split: SplitArgs,
     #[command(flatten)]
@@ -246,7 +249,8 @@ pub fn run(mut args: RunArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     }
     args.filter.add_trees(args.inputs.root());
     let named = args.lists.named(&args.paths)?;
-    let filter = TreeFilter::of_inputs(&args.filter, args.out.as_deref());
+    let mut filter = TreeFilter::of_inputs(&args.filter, args.out.as_deref());
+    filter.refuses_sensitive = session.remote.is_some() && !args.with_sensitive;
     args.inputs.tree_filter = args.inputs.root().map(|root| filter.for_root(root, &named));
     let step = args.step(session)?;
     let program = step.script.clone().or_else(|| step.module.clone().map(PathBuf::from));
@@ -359,6 +363,7 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         limits,
         output_bytes: None,
         world: inputs.world.or(WorldSettings::default()),
+        unpinned: SeedAndTime::default(),
         id: args.id.as_ref().map(ToString::to_string),
         no_cache: args.batch.no_cache,
         policy: args.batch.policy.clone(),

@@ -266,7 +266,7 @@ fn add_job(result: &mut GuestResult, proven: &Job, given: &RunSettings) -> anyho
 
 /// Returns the files and empty directories of an output tree, by their paths in a guest.
 fn files_below(directory: &Path) -> anyhow::Result<BTreeMap<String, ChangedFile>> {
-    let archive = tree::read(directory, None)?.into_bytes();
+    let archive = tree::read_output(directory)?;
     let in_guest =
         |path: &[u8]| format!("/out/{}", String::from_utf8_lossy(path).trim_end_matches('/'));
     let mut files = BTreeMap::new();

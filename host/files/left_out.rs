@@ -33,14 +33,6 @@ pub struct LeftOut {
 impl LeftOut {
     pub fn print(&self, subject: &str) {
         self.notes(subject).iter().for_each(|note| print_error("note", note));
-        if !self.kept_matches.is_empty() {
-            let warning = format!(
-                "--exclude does not remove {} from {subject}, which contains no input; to leave \
-                that out, name an archive from `tar --exclude`",
-                first_of(&self.kept_matches)
-            );
-            print_error("warning", &warning);
-        }
     }
 
     /// Returns a note for each reason.

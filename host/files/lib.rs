@@ -8,10 +8,12 @@ mod made_files;
 /// Notes about files in a directory that a command skips.
 pub mod left_out;
 pub mod privacy;
+pub mod git;
 pub mod output_directory;
 pub mod assets;
 /// The entries of a tree on disk.
 mod listing;
+pub mod sensitive;
 pub mod inputs;
 pub mod earlier_results;
 pub mod result_names;
@@ -32,7 +34,7 @@ mod new_files;
 mod progress;
 mod summary;
 
-pub use self::listing::PackedDirectory;
+pub use self::listing::{PackedDirectory, TreeOrigin};
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
 pub use self::new_files::{ExistingFile, NewContent, NewFiles};

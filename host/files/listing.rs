@@ -124,8 +124,7 @@ pub fn check_size(listings: &[(&Path, &[WalkedEntry])], entries_max: usize) -> a
 /// Packs listings. The archive depends only on names, links and contents.
 pub struct TreePacker {
     pub archive: ArchiveWriter<Vec<u8>>,
-    /// The files and directories that the archive has.
-    pub sources: Vec<PathBuf>,
+    origins: Vec<TreeOrigin>,
     /// Whether each file gets a time that follows from its content.
     pub has_times: bool,
     nodes: NodeFiles,
@@ -135,7 +134,7 @@ impl TreePacker {
     pub fn new() -> Self {
         // The time is unknown, so that another copy of the directory gives the same archive.
         let archive = ArchiveWriter::new(Vec::new(), 0);
-        Self { archive, sources: Vec::new(), has_times: false, nodes: NodeFiles::default() }
+        Self { archive, origins: Vec::new(), has_times: false, nodes: NodeFiles::default() }
     }
 
     /// Adds the listing of `top` below the directory `place` of the archive.
@@ -146,17 +145,20 @@ impl TreePacker {
         place: &Path,
         left_out: &mut LeftOut,
     ) -> anyhow::Result<()> {
-        self.sources.push(top.to_owned());
+        let mut packed = Vec::new();
         for WalkedEntry { path, kind } in entries {
             let source = top.join(path);
             match if_exists(self.add_entry(&source, *kind, &place.join(path))) {
-                Ok(Some(())) if *kind != WalkedKind::Link => self.sources.push(source),
+                Ok(Some(())) if *kind != WalkedKind::Link => {
+                    packed.push(WalkedEntry { path: path.clone(), kind: *kind })
+                }
                 Err(error) if node_files::is_refused(&error) => {
                     left_out.data.push(path.display().to_string());
                 }
                 added => drop(added.with_context(|| format!("`{}`", source.display()))?),
             }
         }
+        self.origins.push(TreeOrigin::Directory { top: top.to_owned(), entries: packed });
         Ok(())
     }
 
@@ -181,7 +183,7 @@ impl TreePacker {
     pub fn finish(mut self) -> io::Result<PackedDirectory> {
         self.archive.end()?;
         let archive = std::mem::take(self.archive.destination());
-        Ok(PackedDirectory { archive, sources: self.sources })
+        Ok(PackedDirectory { archive, origins: self.origins })
     }
 }
 
@@ -195,6 +197,33 @@ fn time_of(content: &[u8]) -> u64 {
 
 pub struct PackedDirectory {
     pub archive: Vec<u8>,
-    /// The user's files and directories that it has.
-    pub sources: Vec<PathBuf>,
+    pub origins: Vec<TreeOrigin>,
+}
+
+/// The user's files from which a tree, or a part of one, is made.
+pub enum TreeOrigin {
+    /// The entries are the files and directories that the tree has.
+    Directory {
+        top: PathBuf,
+        entries: Vec<WalkedEntry>,
+    },
+    Archive(PathBuf),
+}
+
+impl TreeOrigin {
+    /// Returns the path that the user has named, and then that of each entry.
+    pub fn sources(&self) -> impl Iterator<Item = PathBuf> {
+        let (top, entries) = match self {
+            Self::Directory { top, entries } => (top, &entries[..]),
+            Self::Archive(path) => (path, &[][..]),
+        };
+        [top.clone()].into_iter().chain(entries.iter().map(|entry| top.join(&entry.path)))
+    }
+}
+
+impl PackedDirectory {
+    /// Returns the user's files and directories that it has.
+    pub fn sources(&self) -> impl Iterator<Item = PathBuf> {
+        self.origins.iter().flat_map(TreeOrigin::sources)
+    }
 }

@@ -165,10 +165,10 @@ impl NewFiles {
             NewContent::File(_) => {
                 write_file(path, bytes, former.as_ref(), self.mode_max).map_err(Into::into)
             }
-            NewContent::Tree(_) if former.is_none() => tree::unpack_new(bytes, path),
+            NewContent::Tree(_) if former.is_none() => tree::unpack_new(bytes, path, self.mode_max),
             // A replacement would hide the tree for a moment from a command with the same result.
             NewContent::Tree(_) if path.is_dir() && self.keep(path, &digest) => Ok(()),
-            NewContent::Tree(_) => tree::unpack(bytes, path),
+            NewContent::Tree(_) => tree::unpack(bytes, path, self.mode_max),
         };
         written.with_context(context)?;
         self.used.borrow_mut().add(path);

@@ -1,14 +1,18 @@
 //! Private files, whose results must stay private too.
 
+use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The extended attribute with the ACL of a file.
 pub const POSIX_ACL: &str = "system.posix_acl_access";
 
+/// The bits of a mode that let the group and all others read.
+pub(crate) const READ_BY_ALL: u32 = 0o044;
+
 /// Returns whether the mode of a file or a directory, or its ACL, may exclude some user.
 pub fn is_private(path: &Path) -> bool {
-    let for_all = if path.is_dir() { 0o011 } else { 0o044 };
+    let for_all = if path.is_dir() { 0o011 } else { READ_BY_ALL };
     path.metadata().is_ok_and(|it| it.mode() & for_all != for_all)
         || rustix::fs::getxattr(path, POSIX_ACL, &mut [0_u8; 0]).is_ok()
 }
@@ -20,9 +24,12 @@ pub fn private_outside<'a>(
     directory: &Path,
 ) -> Option<PathBuf> {
     let directory = existing_part_of(directory).unwrap_or_default();
+    let mut seen = HashSet::new();
     sources.into_iter().find_map(|source| {
         let real = source.canonicalize().ok()?;
-        let mut outside = real.ancestors().take_while(|above| !directory.starts_with(above));
+        let is_new =
+            |above: &&Path| !directory.starts_with(above) && seen.insert(above.to_path_buf());
+        let mut outside = real.ancestors().take_while(is_new);
         outside.find(|it| is_private(it)).map(Path::to_owned)
     })
 }

@@ -15,6 +15,7 @@ use compute_interface::exclude::{ExcludePatterns, is_system_file};
 use compute_interface::terminal::print_error;
 use compute_sandbox::process::NODES_MAX;
 
+use crate::git::is_git;
 use crate::left_out::LeftOut;
 use crate::listing::{PackedDirectory, TreePacker, WalkedEntry, check_size, list};
 use crate::output_directory::TEMPORARY;
@@ -61,6 +62,13 @@ impl GuestDirectory {
         let [host, guest] = [host, guest].map(|bytes| Path::new(OsStr::from_bytes(bytes)));
         if host == "" || guest == "" {
             return Err("HOST or HOST::GUEST is expected, such as `.` or `../lib::/lib`".into());
+        }
+        if guest.as_os_str().as_bytes().windows(2).any(|pair| pair == b"::") {
+            return Err(
+                "HOST::GUEST has no third part, such as `::ro`; the guest gets a copy, and \
+                only --write changes your files"
+                    .into(),
+            );
         }
         if guest.to_str().is_none() || guest.iter().any(|name| name == "..") {
             let example = shell_word([host.as_os_str(), "::/data".as_ref()].join(OsStr::new("")));
@@ -179,7 +187,7 @@ impl Project {
         let real = file.canonicalize().ok()?;
         self.mounts.iter().find_map(|ProjectMount { directory, real: top, .. }| {
             let below = real.strip_prefix(top).ok()?;
-            let is_packed = self.tree.sources.contains(&directory.host.join(below));
+            let is_packed = self.tree.sources().any(|source| source == directory.host.join(below));
             is_packed.then(|| directory.guest.join(below))
         })
     }
@@ -192,11 +200,6 @@ impl Project {
         let mut paths = below.ancestors().take_while(|path| *path != "");
         paths.find_map(|path| mount.omits(path, is_directory || path != below, &self.patterns))
     }
-}
-
-/// Some file systems ignore the case.
-fn is_git(name: &OsStr) -> bool {
-    name.eq_ignore_ascii_case(".git")
 }
 
 struct ProjectWalk {

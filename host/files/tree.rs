@@ -1,11 +1,12 @@
 //! Trees of files on disk: packed for a program, and unpacked from its output.
 
-use std::fs::{self, OpenOptions};
+use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::{ArchivedData, read_up_to};
 use compute_interface::exclude::is_system_file;
@@ -19,9 +20,13 @@ use compute_sandbox::{
     read_archive,
 };
 
-use super::left_out::LeftOut;
-use crate::listing::{ENTRIES_MAX, PackedDirectory, TreePacker, check_size, list};
+use super::left_out::{LeftOut, first_of};
+use crate::git::is_git;
+use crate::listing::{
+    ENTRIES_MAX, PackedDirectory, TreeOrigin, TreePacker, WalkedKind, check_size, list,
+};
 use crate::output_directory::TEMPORARY;
+use crate::sensitive::SensitiveFiles;
 use crate::tree_filter::{TreeFilter, drop_emptied, is_of_command, with_remedy};
 
 /// First bytes of data that gzip has compressed.
@@ -30,8 +35,21 @@ const GZIP: &[u8] = b"\x1f\x8b";
 /// Says whether an entry is left out.
 type EntrySkip = fn(&Path) -> bool;
 
-/// The entries that earlier releases have skipped, without any filter: those of [`is_system_file`],
-/// before that all of them but an empty `lost+found`, and at first none.
+/// The entries of a directory that its tree lacks, whatever the filter.
+#[derive(Clone, Copy)]
+struct PackRule {
+    skips: EntrySkip,
+    /// Whether each `.git` is an empty directory. Tools find the top of a project by that name.
+    empties_git: bool,
+}
+
+const ROOT_RULE: PackRule = PackRule { skips: is_system_file, empties_git: true };
+
+/// The rule of an output, and that of a root up to 0.7.0.
+const WITH_GIT: PackRule = PackRule { empties_git: false, ..ROOT_RULE };
+
+/// The entries that releases before 0.7.0 have skipped, without any filter: those of
+/// [`is_system_file`], before that all of them but an empty `lost+found`, and at first none.
 const FORMER_SKIPS: [EntrySkip; 3] =
     [is_system_file, |path| path.file_name().is_some_and(is_of_system), |_| false];
 
@@ -51,10 +69,34 @@ impl PackedTree {
 
 /// Reads the tree of a program: a directory, which is packed, or an archive.
 pub fn read(path: &Path, filter: Option<&TreeFilter>) -> anyhow::Result<PackedTree> {
-    noting(path, |left_out| match path.is_dir() {
-        true => Ok(PackedTree::Made(pack(path, is_system_file, filter, left_out)?.archive)),
-        false => plain(read_up_to(path, COPIED_BYTES_MAX)?, filter, left_out),
-    })
+    let (tree, origins) = noting(path, |left_out| {
+        let read = if path.is_dir() {
+            let PackedDirectory { archive, origins } = pack(path, ROOT_RULE, filter, left_out)?;
+            (PackedTree::Made(archive), origins)
+        } else {
+            let tree = plain(read_up_to(path, COPIED_BYTES_MAX)?, filter, left_out)?;
+            (tree, vec![TreeOrigin::Archive(path.to_owned())])
+        };
+        ensure!(
+            left_out.kept_matches.is_empty(),
+            "--exclude matches {} in it, but applies only to a directory with inputs; to hide that \
+            from the guest, give --root an archive from `tar --exclude`; to keep it, choose a \
+            pattern that matches only inputs",
+            first_of(&left_out.kept_matches)
+        );
+        Ok(read)
+    })?;
+    if filter.is_some_and(|filter| filter.refuses_sensitive) {
+        let (PackedTree::AsFound(archive) | PackedTree::Made(archive)) = &tree;
+        let files = SensitiveFiles::of_tree(archive, &origins)?;
+        files.refuse("the remote", "leave them out of --root")?;
+    }
+    Ok(tree)
+}
+
+/// Packs a directory that has the files of an output.
+pub fn read_output(directory: &Path) -> anyhow::Result<Vec<u8>> {
+    noting(directory, |left_out| Ok(pack(directory, WITH_GIT, None, left_out)?.archive))
 }
 
 /// Reads the tree as the run of `proof` has read it, which gave it the digest `named`.
@@ -71,19 +113,24 @@ pub fn read_for_proof(
             let is_as_found = named.is_some() && is_named(&bytes);
             let archive =
                 if is_as_found { bytes } else { plain(bytes, None, left_out)?.into_bytes() };
-            return Ok(PackedDirectory { archive, sources: vec![path.to_owned()] });
+            return Ok(PackedDirectory {
+                archive,
+                origins: vec![TreeOrigin::Archive(path.to_owned())],
+            });
         }
         let mut filters = filter.for_proof(proof, &[path]);
         filters
             .extend(filter.apart_from_inputs().iter().flat_map(|it| it.for_proof(proof, &[path])));
-        let usual = pack(path, is_system_file, filters.first(), left_out)?;
+        let usual = pack(path, ROOT_RULE, filters.first(), left_out)?;
         if is_named(&usual.archive) {
             return Ok(usual);
         }
-        let current = filters[1..].iter().map(|it| (is_system_file as EntrySkip, Some(it)));
-        let others = current.chain(FORMER_SKIPS.map(|skips| (skips, None)));
-        let other = |(skips, filter)| pack(path, skips, filter, &mut LeftOut::default()).ok();
-        Ok(others.filter_map(other).find(|it| is_named(&it.archive)).unwrap_or(usual))
+        let current = filters[1..].iter().map(|filter| (ROOT_RULE, Some(filter)));
+        let with_git = filters.iter().map(|filter| (WITH_GIT, Some(filter)));
+        let former = FORMER_SKIPS.map(|skips| (PackRule { skips, ..WITH_GIT }, None));
+        let other = |(rule, filter)| pack(path, rule, filter, &mut LeftOut::default()).ok();
+        let mut others = current.chain(with_git).chain(former).filter_map(other);
+        Ok(others.find(|it| is_named(&it.archive)).unwrap_or(usual))
     })
 }
 
@@ -99,7 +146,7 @@ fn noting<T>(
 }
 
 /// Returns the plain archive with the files that tar programs extract from `bytes`. The matches of
-/// `filter` stay in it, and get a warning.
+/// `filter` stay in it.
 fn plain(
     bytes: Vec<u8>,
     filter: Option<&TreeFilter>,
@@ -151,10 +198,10 @@ fn decompress(compressed: &[u8]) -> anyhow::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Packs a directory without the entries that `skips` or the filter names.
+/// Packs a directory without the entries that the rule or the filter names.
 fn pack(
     top: &Path,
-    skips: EntrySkip,
+    rule: PackRule,
     filter: Option<&TreeFilter>,
     left_out: &mut LeftOut,
 ) -> anyhow::Result<PackedDirectory> {
@@ -164,6 +211,9 @@ fn pack(
     let [mut excluded, mut kept_matches] = [Vec::new(), Vec::new()];
     let mut results = Vec::new();
     let mut is_skipped = |path: &Path, is_directory| {
+        if rule.empties_git && path.parent().and_then(Path::file_name).is_some_and(is_git) {
+            return true;
+        }
         let source = top.join(path);
         let mut is_excluded = patterns.as_ref().is_some_and(|it| it.excludes(path, is_directory));
         if is_excluded && excludes_only_unreadable && !is_unreadable(&source) {
@@ -175,12 +225,18 @@ fn pack(
         } else if out.as_ref().is_some_and(|out| path.starts_with(out)) && is_of_command(&source) {
             results.push(path.to_owned());
         } else {
-            return skips(&source);
+            return (rule.skips)(&source);
         }
         true
     };
     let packed = list(top, &mut is_skipped, left_out).and_then(|mut entries| {
         out.iter().for_each(|out| drop_emptied(&mut entries, out, &results));
+        // In a worktree or a submodule, `.git` is a file with a path on this machine.
+        for entry in entries.iter_mut().filter(|_| rule.empties_git) {
+            if entry.path.file_name().is_some_and(is_git) {
+                entry.kind = WalkedKind::Directory;
+            }
+        }
         check_size(&[(top, &entries)], ENTRIES_MAX)?;
         let mut packer = TreePacker::new();
         packer.add(top, &entries, Path::new(""), left_out)?;
@@ -247,9 +303,9 @@ impl io::Write for HashWriter {
 }
 
 /// Replaces the directory `to` by the tree in `archive`, which may be hostile. Nothing outside of
-/// `to` is written: it is new, and gets no links.
-pub fn unpack(archive: &[u8], to: &Path) -> anyhow::Result<()> {
-    let (new, tree) = unpack_beside(archive, to)?;
+/// `to` is written: it is new, and gets no links. No entry gets a wider mode than `mode_max`.
+pub fn unpack(archive: &[u8], to: &Path, mode_max: u32) -> anyhow::Result<()> {
+    let (new, tree) = unpack_beside(archive, to, mode_max)?;
     match fs::rename(to, new.path().join("old")) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
         _ => Ok(fs::rename(tree, to)?),
@@ -257,23 +313,27 @@ pub fn unpack(archive: &[u8], to: &Path) -> anyhow::Result<()> {
 }
 
 /// Unpacks like [`unpack`], but fails if `to` has any content.
-pub fn unpack_new(archive: &[u8], to: &Path) -> anyhow::Result<()> {
-    let (_new, tree) = unpack_beside(archive, to)?;
+pub fn unpack_new(archive: &[u8], to: &Path, mode_max: u32) -> anyhow::Result<()> {
+    let (_new, tree) = unpack_beside(archive, to, mode_max)?;
     Ok(fs::rename(tree, to)?)
 }
 
 /// Returns a temporary directory beside `to`, and the unpacked tree in it.
-fn unpack_beside(archive: &[u8], to: &Path) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
+fn unpack_beside(
+    archive: &[u8],
+    to: &Path,
+    mode_max: u32,
+) -> anyhow::Result<(tempfile::TempDir, PathBuf)> {
     let above = to.parent().filter(|above| !above.as_os_str().is_empty());
     let new =
         tempfile::Builder::new().prefix(TEMPORARY).tempdir_in(above.unwrap_or(Path::new(".")))?;
     let tree = new.path().join("new");
-    fs::create_dir(&tree)?;
-    read_archive(archive, |entry| create(archive, entry, &tree))?;
+    DirBuilder::new().mode(mode_max).create(&tree)?;
+    read_archive(archive, |entry| create(archive, entry, &tree, mode_max))?;
     Ok((new, tree))
 }
 
-fn create(archive: &[u8], entry: ArchiveEntry, tree: &Path) -> anyhow::Result<()> {
+fn create(archive: &[u8], entry: ArchiveEntry, tree: &Path, mode_max: u32) -> anyhow::Result<()> {
     let name = String::from_utf8_lossy(&entry.path).into_owned();
     let parts: Vec<&str> = name.split('/').filter(|part| !part.is_empty()).collect();
     if name.starts_with('/') || parts.is_empty() || !parts.iter().all(|part| is_file_name(part)) {
@@ -281,10 +341,11 @@ fn create(archive: &[u8], entry: ArchiveEntry, tree: &Path) -> anyhow::Result<()
     }
     let path = tree.join(parts.iter().collect::<PathBuf>());
     let created = match entry.content {
-        ArchiveContent::Directory => fs::create_dir_all(&path),
+        ArchiveContent::Directory => DirBuilder::new().recursive(true).mode(mode_max).create(&path),
         ArchiveContent::File(part) => OpenOptions::new()
             .write(true)
             .create_new(true)
+            .mode(0o666 & mode_max)
             .open(&path)
             .and_then(|mut file| file.write_all(&archive[part])),
         ArchiveContent::Link(_) | ArchiveContent::SameFile(_) => {
@@ -316,7 +377,7 @@ mod tests {
     fn a_hostile_archive_writes_nothing_outside() {
         let directory = tempfile::tempdir().unwrap();
         let to = directory.path().join("a.output");
-        unpack(&archive_of("x", b'0'), &to).unwrap();
+        unpack(&archive_of("x", b'0'), &to, 0o777).unwrap();
         assert_eq!(fs::read(to.join("x")).unwrap(), b"content");
         for (path, kind) in [
             ("../x", b'0'),
@@ -326,7 +387,7 @@ mod tests {
             ("x", b'2'),
             ("x", b'1'),
         ] {
-            assert!(unpack(&archive_of(path, kind), &to).is_err(), "{path}");
+            assert!(unpack(&archive_of(path, kind), &to, 0o777).is_err(), "{path}");
             assert_eq!(fs::read(to.join("x")).unwrap(), b"content", "{path} replaced the tree");
             let left = fs::read_dir(directory.path()).unwrap().count();
             assert_eq!(left, 1, "{path} left something");

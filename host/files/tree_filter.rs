@@ -18,13 +18,15 @@ use crate::output_directory::TEMPORARY;
 pub struct TreeFilter {
     exclude: Vec<String>,
     pub(crate) excludes_only_unreadable: bool,
+    /// Whether the tree goes to a remote, without the consent of `--with-sensitive`.
+    pub refuses_sensitive: bool,
     /// The directory of the results.
     pub out: Option<PathBuf>,
 }
 
 impl TreeFilter {
     pub const fn new(exclude: Vec<String>, out: Option<PathBuf>) -> Self {
-        Self { exclude, excludes_only_unreadable: false, out }
+        Self { exclude, excludes_only_unreadable: false, refuses_sensitive: false, out }
     }
 
     pub fn of_inputs(filter: &InputFilter, out: Option<&Path>) -> Self {
@@ -32,8 +34,8 @@ impl TreeFilter {
     }
 
     /// Returns the filter for the `root` of a run. An excluded input must not reach the guest
-    /// through a root that overlaps the inputs. In another root, such as a library, a match is a
-    /// coincidence. If all inputs are pipes, the patterns can only mean the root.
+    /// through a root that overlaps the inputs. In another root, such as a library, a match may be a
+    /// coincidence, and is refused. If all inputs are pipes, the patterns can only mean the root.
     #[must_use]
     pub fn for_root(self, root: &Path, inputs: &[PathBuf]) -> Self {
         let root = root.canonicalize().unwrap_or_default();

@@ -3,6 +3,7 @@
 
 mod allowance;
 mod asset_file;
+mod pins;
 mod policy;
 mod slice;
 mod workload;
@@ -31,13 +32,15 @@ use compute_sandbox::limits::Limits;
 use compute_sandbox::mapped::is_mapped;
 pub use compute_sandbox::{Asset, HELD_BYTES_MAX};
 use compute_sandbox::{
-    OutputSource, Priority, ROOT_TREE, WorldSettings, first_misread, is_asset_name, is_input_name,
-    without_input_alias,
+    OutputSource, Priority, ROOT_TREE, SeedAndTime, WorldSettings, first_misread, is_asset_name,
+    is_input_name, without_input_alias,
 };
 
 pub use self::allowance::{AMPLE, Allowance, LimitsChoice, limits_of};
 use self::asset_file::bytes_of;
 pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, MappedTrees, open_asset};
+#[doc(hidden)]
+pub use self::pins::Pins;
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
 #[doc(hidden)]
 pub use self::slice::parts::{SlicePart, digest_of_prefix};
@@ -88,6 +91,9 @@ pub struct RunOptions {
     pub policy: Policy,
     /// Whether a command waits for the result.
     pub priority: Priority,
+    /// The settings of the job that were drawn for this request. An earlier result with other
+    /// values serves as well, if its guest has not read them.
+    pub unpinned: SeedAndTime,
 }
 
 /// A request to run a job.
@@ -262,6 +268,7 @@ impl Default for RunOptions {
             timeout: None,
             policy: Policy::default(),
             priority: Priority::default(),
+            unpinned: SeedAndTime::default(),
         }
     }
 }

@@ -65,6 +65,7 @@ fn claim(gas: u64) -> Claim {
         output: Vec::new(),
         log: Vec::new(),
         usage: Usage { gas, ..Usage::default() },
+        has_read: Default::default(),
         trace: None,
     };
     Claim::of("=1+1".parse().unwrap(), job, &execution)

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::limits::Usage;
 use crate::outcome::Outcome;
+use crate::settings::SeedAndTime;
 
 /// The result of a run.
 #[derive(Debug)]
@@ -22,6 +23,9 @@ pub struct Execution {
     pub log: Vec<u8>,
     /// Gas and memory that the run used.
     pub usage: Usage,
+    /// Whether the guest has read random bytes, and the real time. Otherwise it does the same
+    /// with each seed, or at each time.
+    pub has_read: SeedAndTime,
     /// Present if the caller requested it, and the guest ran in this process.
     pub trace: Option<Trace>,
 }

@@ -59,6 +59,38 @@ pub struct WorldSettings {
     pub output: OutputSource,
 }
 
+/// A selection among the seed and the start time of a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SeedAndTime {
+    /// Whether the seed is selected.
+    pub seed: bool,
+    /// Whether the time is selected.
+    pub time: bool,
+}
+
+impl SeedAndTime {
+    /// Returns whether neither is selected.
+    pub const fn is_empty(&self) -> bool {
+        !self.seed && !self.time
+    }
+
+    /// Returns those that both selections have.
+    #[must_use]
+    pub const fn and(self, other: Self) -> Self {
+        Self { seed: self.seed && other.seed, time: self.time && other.time }
+    }
+
+    /// Replaces the selected values in `settings` by `seed` and `time_unix_ms`.
+    pub const fn replace(self, settings: &mut WorldSettings, seed: u64, time_unix_ms: u64) {
+        if self.seed {
+            settings.seed = Some(seed);
+        }
+        if self.time {
+            settings.time_unix_ms = time_unix_ms;
+        }
+    }
+}
+
 /// Which bytes of a WASI program are the output of its run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]

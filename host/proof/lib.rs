@@ -178,7 +178,7 @@ pub struct Claim {
 impl Claim {
     /// Creates the claim for `execution` of `job`.
     pub fn of(slice_id: SliceId, job: Job, execution: &Execution) -> Self {
-        let Execution { outcome, proof, output, usage, log: _, trace: _ } = execution;
+        let Execution { outcome, proof, output, usage, log: _, has_read: _, trace: _ } = execution;
         let output_digest = Digest::of(output);
         Self {
             slice_id,

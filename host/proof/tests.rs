@@ -83,8 +83,15 @@ fn only_a_claim_of_a_done_run_has_a_proof_hash() {
     let claim = claim(Outcome::Done, None);
     let of = |outcome, proof| {
         let usage = Usage { gas: 9, memory_bytes: 0 };
-        let execution =
-            Execution { outcome, proof, output: b"out".to_vec(), log: vec![], usage, trace: None };
+        let execution = Execution {
+            outcome,
+            proof,
+            output: b"out".to_vec(),
+            log: vec![],
+            usage,
+            has_read: Default::default(),
+            trace: None,
+        };
         Claim::of(claim.slice_id.clone(), claim.job.clone(), &execution)
     };
     let committed = Digest::of(b"committed");

@@ -21,7 +21,7 @@ use compute_runner::batch::{
     AssetSource, BatchFile, BatchPart, BatchRequest, GuestSource, SliceReport,
 };
 use compute_runner::defaults::JOBS_MAX;
-use compute_sandbox::{ROOT_TREE, WorldSettings};
+use compute_sandbox::{ROOT_TREE, SeedAndTime, WorldSettings};
 use futures_util::StreamExt as _;
 use tokio::runtime::Runtime;
 use tokio::time::{MissedTickBehavior, interval_at};
@@ -105,6 +105,7 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
         limits: LimitsChoice::default(),
         output_bytes: None,
         world: WorldSettings::default(),
+        unpinned: SeedAndTime::default(),
         id: None,
         no_cache: false,
         policy: PolicyChoice::HERE,

@@ -126,7 +126,11 @@ fn invocation(job: &EngineJob, slice: WatchedInput, control: &RunControl) -> Inv
             ..control.clone()
         },
         trace: job.window,
-        world: WorldStart { settings: settings.world.clone(), random_key: job.random_key },
+        world: WorldStart {
+            settings: settings.world.clone(),
+            random_key: job.random_key,
+            ..WorldStart::default()
+        },
         ..Invocation::new(Box::new(slice), settings.limits)
     }
 }

@@ -14,10 +14,11 @@ use compute_proof::{
     Agreement, Claim, Contradiction, DecodeError, Job, Observed, SliceProof, UnsignedProof,
 };
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{Execution, Outcome, SandboxError, remark_on};
+use compute_sandbox::{Execution, Outcome, SandboxError, SeedAndTime, remark_on};
 
 pub use self::reason::{panic_in, reason_of, remarks_in};
 use super::earnings::Pay;
+use super::replay::replay_key;
 use super::threads::ThreadsError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -60,6 +61,8 @@ pub struct RunResult {
     pub(super) has_partial_log: bool,
     /// Digest of the job: of everything that decides the result.
     pub(super) job: Digest,
+    /// Present after a run here whose guest has read nothing that was unpinned.
+    pub(super) replay_key: Option<Digest>,
 }
 
 #[derive(Clone, Debug)]
@@ -173,6 +176,7 @@ impl RunResult {
             is_audited: false,
             has_partial_log: false,
             job: proof.job().digest(),
+            replay_key: None,
             proof,
         }
     }
@@ -207,6 +211,7 @@ pub(super) struct UnsignedResult {
     output: Vec<u8>,
     log: Vec<u8>,
     job: Digest,
+    replay_key: Option<Digest>,
 }
 
 impl UnsignedResult {
@@ -217,13 +222,16 @@ impl UnsignedResult {
     pub(super) fn of(
         id: SliceId,
         job: Job,
+        unpinned: SeedAndTime,
         execution: Execution,
         observed: Observed,
     ) -> Result<Self, Contradiction> {
         let job_digest = job.digest();
+        let is_replayable = !unpinned.is_empty() && execution.has_read.and(unpinned).is_empty();
+        let replay_key = is_replayable.then(|| replay_key(&job, unpinned));
         let proof = UnsignedProof::new(Claim::of(id, job, &execution), observed)?;
         let Execution { output, log, .. } = execution;
-        Ok(Self { proof, output, log, job: job_digest })
+        Ok(Self { proof, output, log, job: job_digest, replay_key })
     }
 
     pub(super) const fn claim(&self) -> &Claim {
@@ -246,6 +254,7 @@ impl UnsignedResult {
             is_audited: false,
             has_partial_log: false,
             job: self.job,
+            replay_key: self.replay_key,
         }
     }
 }

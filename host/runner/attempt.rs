@@ -174,7 +174,11 @@ fn run_step(
     if reply.is_closed() {
         return;
     }
-    let opened = match core.open(request, active.progress()) {
+    let opened = core.open(request, active.progress()).and_then(|opened| {
+        let input = Blob { blake3: opened.slice.digest(), bytes: opened.slice.len() };
+        Ok((core.for_replay(request, input)?, opened, input))
+    });
+    let (request, opened, input) = match opened {
         Ok(opened) => opened,
         Err(error) => {
             drop((core, active));
@@ -182,13 +186,12 @@ fn run_step(
         }
     };
     let RunOptions { tenant, id, reuse, policy, .. } = &request.options;
-    let input = Blob { blake3: opened.slice.digest(), bytes: opened.slice.len() };
     let job = request.job.on(input);
     let job_digest = job.digest();
     let id = id.clone().unwrap_or_else(|| SliceId::derived(job_digest));
     let key = (tenant.clone(), id.clone());
     active.identify(&id);
-    let pins = core.keep_parts(request, &job);
+    let pins = core.keep_parts(&request, &job);
     let names = request.slice.names().clone();
     let reply = match core.flights.join(&key) {
         FlightRole::Lead(leader) => PendingReply { core, leader, reply, pins, names },
@@ -220,7 +223,7 @@ fn run_step(
         RunPlace::Here | RunPlace::Count => {
             let listener = active.progress().listener().filter(|_| place == RunPlace::Here);
             let link = CallerLink { control, listener };
-            let execute = || reply.core.execute(request, link, id, opened, job);
+            let execute = || reply.core.execute(&request, link, id, opened, job);
             let (result, log) = with_timeout_log(execute);
             active.progress().keep_timeout_log(log);
             result

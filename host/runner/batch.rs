@@ -18,7 +18,7 @@ use compute_jobs::job::{
     Asset, LimitsChoice, NotASliceId, PolicyChoice, RunOptions, SlicePart, Tenant, Workload,
 };
 use compute_jobs::modules::ModulesError;
-use compute_sandbox::{Priority, WorldSettings};
+use compute_sandbox::{Priority, SeedAndTime, WorldSettings};
 use futures_util::future::Either;
 use futures_util::{Stream, stream};
 use serde::{Deserialize, Serialize};
@@ -50,6 +50,9 @@ pub struct BatchRequest {
     pub output_bytes: Option<u64>,
     /// Settings of a WASI program; the names of the assets are above.
     pub world: WorldSettings,
+    /// The settings of `world` that were drawn for this request.
+    #[serde(default, skip_serializing_if = "SeedAndTime::is_empty")]
+    pub unpinned: SeedAndTime,
     pub id: Option<String>,
     pub no_cache: bool,
     pub policy: PolicyChoice,

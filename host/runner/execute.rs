@@ -141,8 +141,11 @@ impl RunnerCore {
         };
         let (started, clock) = (SystemTime::now(), Instant::now());
         let deadline = options.timeout.map(|timeout| clock + timeout);
-        let world =
-            WorldStart { settings: spec.settings.world.clone(), random_key: Some(job.digest()) };
+        let world = WorldStart {
+            settings: spec.settings.world.clone(),
+            random_key: Some(job.digest()),
+            unpinned: options.unpinned,
+        };
         let invocation = compute_sandbox::Invocation {
             world,
             input: Box::new(slice),
@@ -176,7 +179,7 @@ impl RunnerCore {
         if let Some(parts) = self.modules.parts() {
             parts.renew(&options.tenant, spec, &job);
         }
-        let result = UnsignedResult::of(id, job, execution, observed)?;
+        let result = UnsignedResult::of(id, job, options.unpinned, execution, observed)?;
         if let Some((cache, reserve)) = self.outputs_for(request) {
             cache.keep(&result.claim().output(), result.output(), reserve);
         }

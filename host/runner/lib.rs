@@ -9,6 +9,7 @@
 mod capacity;
 mod threads;
 mod earnings;
+mod replay;
 mod answer;
 mod single_flight;
 mod active_runs;

@@ -27,7 +27,8 @@ use compute_proof::{Agreement, SliceProof};
 use compute_sandbox::SCRIPT_ASSET;
 
 use self::keys::{
-    EARNINGS, FILE_NAME, LOG, NAME, name, numbered_key, proof_key, tenant_of, token_of,
+    EARNINGS, FILE_NAME, LOG, NAME, first_number, last_number, name, numbered_key, proof_key,
+    replay_record_key, tenant_of, token_of,
 };
 use self::logs::{LOGS_BYTES_MAX, StoredLog};
 pub use self::note::{RunMark, RunNote};
@@ -194,6 +195,16 @@ impl ProofStore {
     ) -> Result<Option<ProofRecord>, StorageError> {
         let found = self.database.read(|tree| table::record(tree, &name(tenant, id)))?;
         Ok(found.map(|(_, record)| record).filter(|record| record.proof.slice_id() == id))
+    }
+
+    /// Returns the seed and the start time of the run with this replay key.
+    pub(super) fn replayable(
+        &self,
+        tenant: &Tenant,
+        replay_key: &Digest,
+    ) -> Result<Option<(u64, u64)>, StorageError> {
+        let found = self.database.read(|tree| tree.get(&replay_record_key(tenant, replay_key)))?;
+        Ok(found.and_then(|value| Some((first_number(value.get(8..)?), last_number(&value)))))
     }
 
     /// Returns the slice id that begins with `prefix`, if exactly one name in the store does.

@@ -285,6 +285,7 @@ fn finish(finished: Vec<FinishedRun>) {
             module_name: reply.names.module.as_deref(),
             author: result.pay.first().map(|pay| &pay.owner),
             is_audited: result.is_audited,
+            replay_key: result.replay_key,
         })
         .collect();
     let results = || {

@@ -129,8 +129,8 @@ pub use compute_world::run::Execution;
 pub use compute_world::trace::{Checkpoint, START as TRACED_START, Trace, TraceWindow, TracedCall};
 pub use compute_world::world::{
     ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, NotAnOutput, OutputSource,
-    ROOT_TREE, SCRIPT_ASSET, WorldSettings, WorldStart, WorldVersion, is_asset_name, is_file_name,
-    read_archive,
+    ROOT_TREE, SCRIPT_ASSET, SeedAndTime, WorldSettings, WorldStart, WorldVersion, is_asset_name,
+    is_file_name, read_archive,
 };
 #[doc(hidden)]
 pub use compute_world::world::{

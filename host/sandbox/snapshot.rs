@@ -3,8 +3,8 @@
 //! does not call these functions again. Result, gas and log are the same.
 //!
 //! A guest that has learned anything about its input gives no snapshot, nor does one that has read
-//! random bytes of its job. The script of a runtime counts as input, and so does a name of the
-//! input other than the default.
+//! random bytes of its job, or an unpinned seed or time. The script of a runtime counts as input,
+//! and so does a name of the input other than the default.
 
 mod memory;
 mod shared;
@@ -29,7 +29,7 @@ use compute_world::invocation::Invocation;
 use compute_world::limits::Limits;
 use compute_world::remarks::{MetLimits, SnapshotObstacle};
 use compute_world::run::{GuestEnd, MemoryLimiter, StoreData};
-use compute_world::world::{DEFAULT_INPUT_NAME, SCRIPT_ASSET, World, WorldSettings};
+use compute_world::world::{DEFAULT_INPUT_NAME, SCRIPT_ASSET, SeedAndTime, World, WorldSettings};
 
 /// Largest memory of a guest whose state is kept, in bytes.
 pub const SNAPSHOT_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
@@ -51,8 +51,10 @@ pub struct SnapshotKey {
     args: Arc<[u8]>,
     /// `None` for the script.
     assets: Vec<Option<Digest>>,
-    /// Without the name of the input, unless that is the default or selects another world.
+    /// Without the name of the input, unless that is the default or selects another world. What is
+    /// unpinned is zero.
     settings: Arc<WorldSettings>,
+    unpinned: SeedAndTime,
     limits: Limits,
 }
 
@@ -65,17 +67,35 @@ impl SnapshotKey {
         if settings.input_name != DEFAULT_INPUT_NAME && !settings.is_process() {
             Arc::make_mut(&mut settings).input_name.clear();
         }
+        let unpinned = invocation.world.unpinned;
+        if !unpinned.is_empty() {
+            unpinned.replace(Arc::make_mut(&mut settings), 0, 0);
+        }
         Self {
             args: invocation.args.clone(),
             assets: invocation.assets.iter().enumerate().map(digest).collect(),
             settings,
+            unpinned,
             limits: invocation.limits,
+        }
+    }
+
+    /// Returns what the guest has learned in `world` that differs among the runs of this key.
+    fn obstacle_in(&self, world: &World) -> Option<SnapshotObstacle> {
+        let has_read = world.has_read().and(self.unpinned);
+        if self.settings.input_name.is_empty() && world.knows_input_name {
+            Some(SnapshotObstacle::InputName)
+        } else if has_read.seed || world.knows_job() {
+            Some(SnapshotObstacle::Random)
+        } else {
+            has_read.time.then_some(SnapshotObstacle::Time)
         }
     }
 
     /// Returns the key as bytes.
     pub fn to_bytes(&self) -> postcard::Result<Vec<u8>> {
-        postcard::to_allocvec(&(&*self.args, &self.assets, &*self.settings, self.limits))
+        let Self { args, assets, settings, unpinned, limits } = self;
+        postcard::to_allocvec(&(&**args, assets, &**settings, unpinned, limits))
     }
 }
 
@@ -252,14 +272,14 @@ impl Snapshot {
         if !is_worth || tracer.is_some() || decoder.is_some() {
             return None;
         }
-        let knows_name = key.settings.input_name.is_empty()
-            && world.as_ref().is_some_and(|world| world.knows_input_name);
-        let obstacle = match () {
-            () if input.is_known() => Some(SnapshotObstacle::Slice),
-            () if knows_name => Some(SnapshotObstacle::InputName),
-            () if *knows_script => Some(SnapshotObstacle::Script),
-            () if world.as_ref().is_some_and(|it| it.knows_job()) => Some(SnapshotObstacle::Random),
-            () => (memory.len() as u64 > bytes_max).then_some(SnapshotObstacle::Memory),
+        let obstacle = if input.is_known() {
+            Some(SnapshotObstacle::Slice)
+        } else if *knows_script {
+            Some(SnapshotObstacle::Script)
+        } else {
+            let is_too_large = memory.len() as u64 > bytes_max;
+            let of_world = world.as_ref().and_then(|world| key.obstacle_in(world));
+            of_world.or(is_too_large.then_some(SnapshotObstacle::Memory))
         };
         if obstacle.is_some() {
             guest.store.data_mut().run.met.no_snapshot = obstacle;

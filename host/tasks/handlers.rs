@@ -1,4 +1,4 @@
-//! `HandlerStore`: the files, the variables and the clock that the node's owner has given handlers.
+//! `HandlerStore`: the files, the variables and the pins that the node's owner has given handlers.
 //!
 //! `MODULE.json` has the settings of a module, and `MODULE-ROOT.tar` its files; both are named by
 //! digests. So a token that sets a name gets no secrets. Commands replace the files atomically, and
@@ -12,20 +12,20 @@ use std::sync::Arc;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::if_exists;
-use compute_jobs::job::{MappedTrees, RunSettings};
+use compute_jobs::job::{MappedTrees, Pins, RunRequest};
 use compute_sandbox::ROOT_TREE;
 use serde::{Deserialize, Serialize};
 
 /// Longest settings: more than a command line can have.
 const SETTINGS_BYTES_MAX: u64 = 16 << 20;
 
+/// The settings of 0.7.0 also have `request_time`, which is ignored: it asked for the default.
 #[derive(Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
 pub struct HandlerSettings {
     /// Each is `NAME=VALUE`.
     pub environment: Vec<String>,
-    /// Whether the clock starts at the time of the request.
-    pub request_time: bool,
+    #[serde(default)]
+    pub pins: Pins,
     /// The digest of the archive with the files.
     pub root: Option<Digest>,
 }
@@ -63,14 +63,13 @@ impl HandlerStore {
         })
     }
 
-    /// Adds the settings of a module to a job for a request at `now_ms`.
-    pub fn apply(&self, module: &Digest, job: &mut RunSettings, now_ms: u64) -> io::Result<()> {
-        let HandlerSettings { environment, request_time, root } = self.settings(module)?;
+    /// Adds the settings of a module to a request that arrives at `now_ms`.
+    pub fn apply(&self, request: &mut RunRequest, now_ms: u64) -> io::Result<()> {
+        let (module, job) = (&request.job.workload.digest(), &mut request.job.settings);
+        let HandlerSettings { environment, pins, root } = self.settings(module)?;
         let world = Arc::make_mut(&mut job.world);
         world.environment = environment.join("\0").into_bytes();
-        if request_time {
-            world.time_unix_ms = now_ms;
-        }
+        request.options.unpinned = pins.apply(world, now_ms)?;
         if let Some(root) = root {
             job.assets.push(self.roots.open(&self.root_path(module, &root), &root)?);
             world.asset_names.push(ROOT_TREE.to_owned());

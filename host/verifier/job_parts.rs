@@ -71,7 +71,7 @@ pub struct JobParts {
     runtimes: Vec<(String, StoredRuntime)>,
     /// Each file is read once, for any number of jobs.
     opened: Mutex<HashMap<PathBuf, Asset>>,
-    root: GivenRoot,
+    pub(crate) root: GivenRoot,
     guests: Mutex<HashMap<Digest, NamedGuest>>,
 }
 

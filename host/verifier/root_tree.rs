@@ -7,7 +7,8 @@ use parking_lot::Mutex;
 use compute_base::digest::Digest;
 use compute_files::job_inputs::JobInputArgs;
 use compute_files::project::{GuestDirectory, Project};
-use compute_files::{PackedDirectory, tree};
+use compute_files::sensitive::SensitiveFiles;
+use compute_files::{PackedDirectory, TreeOrigin, tree};
 use compute_jobs::job::Asset;
 use compute_layout::assets_of;
 use compute_proof::Job;
@@ -18,8 +19,7 @@ pub struct GivenRoot(Mutex<Option<OpenedRoot>>);
 
 struct OpenedRoot {
     tree: Asset,
-    /// The user's files that the tree has.
-    sources: Vec<PathBuf>,
+    origins: Vec<TreeOrigin>,
 }
 
 impl GivenRoot {
@@ -36,12 +36,12 @@ impl GivenRoot {
             let root = options.assets().find(|(name, _)| *name == ROOT_TREE).map(|(_, path)| path);
             let named = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, it)| it);
             let filter = options.tree_filter.clone().unwrap_or_default();
-            let PackedDirectory { archive, sources } = match root {
+            let PackedDirectory { archive, origins } = match root {
                 Some(root) => tree::read_for_proof(root, &filter, proof, named)?,
                 None if directories.is_empty() => return Ok(None),
                 None => Project::read_for_proof(directories, &filter, proof, named)?,
             };
-            *opened = Some(OpenedRoot { tree: Asset::new(archive), sources });
+            *opened = Some(OpenedRoot { tree: Asset::new(archive), origins });
         }
         Ok(opened.as_ref().map(|root| root.tree.digest()))
     }
@@ -52,6 +52,14 @@ impl GivenRoot {
 
     pub fn sources_of(&self, digest: &Digest) -> Option<Vec<PathBuf>> {
         let opened = self.0.lock();
-        opened.as_ref().filter(|root| root.tree.digest() == *digest).map(|it| it.sources.clone())
+        let root = opened.as_ref().filter(|root| root.tree.digest() == *digest)?;
+        Some(root.origins.iter().flat_map(TreeOrigin::sources).collect())
+    }
+
+    pub fn sensitive_files(&self) -> anyhow::Result<SensitiveFiles> {
+        match &*self.0.lock() {
+            Some(root) => SensitiveFiles::of_tree(root.tree.bytes(), &root.origins),
+            None => Ok(SensitiveFiles::default()),
+        }
     }
 }

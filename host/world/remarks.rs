@@ -44,6 +44,7 @@ pub enum SnapshotObstacle {
     HiddenState,
     Script,
     InputName,
+    Time,
 }
 
 impl SnapshotObstacle {
@@ -57,6 +58,7 @@ impl SnapshotObstacle {
             }
             Self::InputName => "`_initialize` has looked into `/in`; do that later",
             Self::Random => "`_initialize` has read random bytes; do that later, or give a seed",
+            Self::Time => "`_initialize` has read the time; do that later, or give a time",
             Self::Memory => "the memory after `_initialize` is too large to keep",
             Self::HiddenState => {
                 "the module changes a table, drops a segment, or has a mutable reference global"

@@ -11,7 +11,7 @@ use super::invocation::Invocation;
 use super::outcome::{Outcome, Trap};
 use super::remarks::{self, MetLimits};
 use super::trace::{Trace, Tracer};
-use super::world::World;
+use super::world::{SeedAndTime, World};
 use crate::digest::Digest;
 use crate::limits::{Limits, TABLE_GROWTH_MAX, Usage};
 
@@ -25,6 +25,7 @@ pub struct GuestEnd {
     pub output: Vec<u8>,
     pub log: Vec<u8>,
     pub usage: Usage,
+    pub has_read: SeedAndTime,
     pub trace: Option<Trace>,
     pub last_state: LastState,
 }
@@ -56,15 +57,16 @@ impl GuestEnd {
         }
         remarks::append(&mut log, outcome, &limits, &met, unkept);
         let trace = tracer.map(Tracer::finish);
+        let has_read = world.as_deref().map(World::has_read).unwrap_or_default();
         let last_state = LastState { world, met, stack: Vec::new() };
-        Self { outcome, committed, output, log, usage, trace, last_state }
+        Self { outcome, committed, output, log, usage, has_read, trace, last_state }
     }
 
     pub fn into_execution(self) -> Execution {
-        let Self { outcome, committed, output, log, usage, trace, last_state: _ } = self;
+        let Self { outcome, committed, output, log, usage, has_read, trace, last_state: _ } = self;
         let proof =
             (outcome == Outcome::Done).then(|| committed.unwrap_or_else(|| Digest::of(&output)));
-        Execution { outcome, proof, output, log, usage, trace }
+        Execution { outcome, proof, output, log, usage, has_read, trace }
     }
 }
 

@@ -2,6 +2,7 @@
 //! description.
 
 mod errno;
+mod file_time;
 mod file_bytes;
 mod directory;
 mod tree;
@@ -20,12 +21,13 @@ pub(crate) use self::directory::{ContentKind, Directory, Inode};
 pub use self::errno::{Errno, errno_of, no_result};
 pub(crate) use self::errno::{WasiFailure, WasiResult};
 pub(crate) use self::file_bytes::FileBytes;
+pub use self::file_time::FileTime;
 pub use self::tree::{Content, FILE_BYTES_MAX, Files, NODES_MAX, ROOT};
 pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
 pub use compute_primitives::settings::{
     DEFAULT_INPUT_NAME, NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, STANDARD_INPUT,
-    WITHHELD_INPUT, WorldSettings, has_input_alias, is_asset_name, is_file_name, is_input_name,
-    without_input_alias,
+    SeedAndTime, WITHHELD_INPUT, WorldSettings, has_input_alias, is_asset_name, is_file_name,
+    is_input_name, without_input_alias,
 };
 pub use compute_primitives::version::WorldVersion;
 
@@ -45,6 +47,8 @@ const INPUT_DIRECTORY: Inode = ROOT + 1;
 /// The directory with the assets of a process. Projects have their own `assets`.
 pub const PROCESS_ASSETS: &str = ".assets";
 
+/// The id of the real-time clock.
+const REAL_TIME: u32 = 0;
 /// Time that passes with each reading of a clock, in nanoseconds.
 const TICK_NS: u64 = 1_000;
 /// The monotonic clock at the start of a run.
@@ -57,6 +61,8 @@ pub struct WorldStart {
     pub settings: Arc<WorldSettings>,
     /// The digest of the job, which [`WorldSettings::seed`] replaces.
     pub random_key: Option<Digest>,
+    /// The settings that are new for each run, so that no snapshot may depend on them.
+    pub unpinned: SeedAndTime,
 }
 
 impl WorldStart {
@@ -86,6 +92,11 @@ pub fn output_path(output: &OutputSource) -> Option<String> {
     }
 }
 
+/// Checks the id of a clock: the first has the real time, and three count from the start.
+pub(crate) const fn check_clock(id: u32) -> Result<(), Errno> {
+    if id <= 3 { Ok(()) } else { Err(Errno::Invalid) }
+}
+
 /// An open descriptor.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub struct Descriptor {
@@ -112,6 +123,8 @@ pub struct World {
     random_bytes: Option<u64>,
     #[serde(skip)]
     random: Option<blake3::OutputReader>,
+    /// Whether the program has learned a time that depends on that of the start.
+    knows_time: bool,
     /// Whether the program has called a function for sockets.
     pub is_network_missed: bool,
     /// Whether the program has listed `/in`, or has looked up a name there.
@@ -121,7 +134,7 @@ pub struct World {
 
 impl World {
     pub fn new(start: WorldStart, assets: usize) -> Self {
-        let now = start.settings.time_unix_ms.saturating_mul(1_000_000);
+        let now = FileTime::START;
         let mut world = Self {
             files: Files::new(now),
             descriptors: Vec::new(),
@@ -129,6 +142,7 @@ impl World {
             elapsed_ns: 0,
             random_bytes: None,
             random: None,
+            knows_time: false,
             is_network_missed: false,
             knows_input_name: false,
             start,
@@ -141,6 +155,11 @@ impl World {
     /// Returns whether the program has read random bytes that belong to this job alone.
     pub fn knows_job(&self) -> bool {
         self.random_bytes.is_some() && self.start.settings.seed.is_none()
+    }
+
+    /// Returns whether the program has read random bytes, and the real time.
+    pub const fn has_read(&self) -> SeedAndTime {
+        SeedAndTime { seed: self.random_bytes.is_some(), time: self.knows_time }
     }
 
     /// Returns the number of random bytes that the program has read.
@@ -168,6 +187,7 @@ impl World {
 
     /// Returns a copy for another job with the same settings. The program must not know this job.
     /// The names of the inputs may differ if neither is the default, and the program knows none.
+    /// So may a seed and a time that it has not read.
     #[must_use]
     pub fn of_job(&self, start: WorldStart) -> Self {
         let mut world = Self { start, random: None, ..self.clone() };
@@ -194,7 +214,7 @@ impl World {
     }
 
     /// Creates the first files and descriptors.
-    fn fill(&mut self, assets: usize, now: u64) -> Result<(), Errno> {
+    fn fill(&mut self, assets: usize, now: FileTime) -> Result<(), Errno> {
         let input = match self.start.settings.is_process() {
             true => self.files.create_stream(Content::Input, now),
             false => self.add_directories(assets, now)?,
@@ -219,7 +239,7 @@ impl World {
     }
 
     /// Adds `/in`, `/assets`, `/out` and `/tmp`, and returns the input.
-    fn add_directories(&mut self, assets: usize, now: u64) -> Result<Inode, Errno> {
+    fn add_directories(&mut self, assets: usize, now: FileTime) -> Result<Inode, Errno> {
         let settings = self.start.settings.clone();
         let directory = self.files.create_directory(ROOT, b"in", now)?;
         let input =
@@ -234,7 +254,7 @@ impl World {
         Ok(input)
     }
 
-    fn add_assets(&mut self, name: &str, assets: usize, now: u64) -> Result<(), Errno> {
+    fn add_assets(&mut self, name: &str, assets: usize, now: FileTime) -> Result<(), Errno> {
         let directory = self.files.create_directory(ROOT, name.as_bytes(), now)?;
         for index in 0..assets {
             let number = index.to_string();
@@ -248,7 +268,7 @@ impl World {
     }
 
     /// Adds `/in/slice`, and the link to it that a runtime creates in `/out` for a listed input.
-    fn add_aliases(&mut self, input: Inode, out: Inode, now: u64) -> Result<(), Errno> {
+    fn add_aliases(&mut self, input: Inode, out: Inode, now: FileTime) -> Result<(), Errno> {
         let name = DEFAULT_INPUT_NAME.as_bytes();
         if self.start.settings.input_name != DEFAULT_INPUT_NAME {
             self.files.link(INPUT_DIRECTORY, name, input, now)?;
@@ -259,9 +279,20 @@ impl World {
         Ok(())
     }
 
-    /// Returns the real-time clock, in nanoseconds since 1970, without letting time pass.
-    pub fn now(&self) -> u64 {
-        self.start.settings.time_unix_ms.saturating_mul(1_000_000).saturating_add(self.elapsed_ns)
+    /// Returns the time that a file gets if it changes now.
+    pub const fn now(&self) -> FileTime {
+        FileTime::SinceStart(self.elapsed_ns)
+    }
+
+    /// Returns a time that the program learns, in nanoseconds since 1970.
+    pub(crate) fn read_time(&mut self, time: FileTime) -> u64 {
+        match time {
+            FileTime::Absolute(ns) => ns,
+            FileTime::SinceStart(ns) => {
+                self.knows_time = true;
+                self.start.settings.time_unix_ms.saturating_mul(1_000_000).saturating_add(ns)
+            }
+        }
     }
 
     /// Reads a clock. Some time passes with each reading, so that a program that waits for a time
@@ -272,13 +303,13 @@ impl World {
         Ok(time)
     }
 
-    /// Returns the time of a clock: 0 is real time, 1 to 3 count from the start.
-    pub fn clock(&self, id: u32) -> Result<u64, Errno> {
-        match id {
-            0 => Ok(self.now()),
-            1..=3 => Ok(MONOTONIC_START_NS.saturating_add(self.elapsed_ns)),
-            _ => Err(Errno::Invalid),
-        }
+    /// Returns the time of a clock, which the program learns, without letting time pass.
+    pub(crate) fn clock(&mut self, id: u32) -> Result<u64, Errno> {
+        check_clock(id)?;
+        Ok(match id {
+            REAL_TIME => self.read_time(self.now()),
+            _ => MONOTONIC_START_NS.saturating_add(self.elapsed_ns),
+        })
     }
 
     pub(crate) const fn elapse(&mut self, ns: u64) {

@@ -119,6 +119,7 @@ class Session:
             ],
             "state": [blob(layer) for layer in layers],
             "reset": reset,
+            "nonce": os.urandom(32).hex(),
         }
         if self._runtime.get("step_version", 2) > 2:
             head.update(version=3, time_zone=local_zone())

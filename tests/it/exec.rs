@@ -2,7 +2,10 @@
 
 mod streams;
 mod directories;
+mod fresh;
+mod previews;
 mod proofs;
+mod exports;
 mod habits;
 
 use std::collections::BTreeMap;
@@ -51,6 +54,7 @@ pub fn tool(steps: &str) -> String {
             ["out", line] => format!("(call $put (i32.const 1) {})", text(line)),
             ["err", line] => format!("(call $put (i32.const 2) {})", text(line)),
             ["yes", line] => format!("(loop (call $put (i32.const 1) {}) (br 0))", text(line)),
+            ["head"] => format!("(call $put (i32.const 1) {})", text("HTTP/1.1 200 \r\n\r\n")),
             ["copy"] => "(call $copy (i32.const 0))".into(),
             ["size"] => "(drop (call $fd_filestat_get (i32.const 0) (i32.const 64)))".into(),
             ["args"] => print_texts("args"),
@@ -58,6 +62,12 @@ pub fn tool(steps: &str) -> String {
             ["random"] => {
                 format!("(drop (call $random_get (i32.const 32) (i32.const 8))) {print_result}")
             }
+            ["key", path] => format!(
+                "(drop (call $random_get (i32.const 32) (i32.const 8)))
+                (drop (call $clock_time_get (i32.const 0) (i64.const 0) (i32.const 40)))
+                (call $put (call $open {} (i32.const 9) (i64.const 64)) (i32.const 32) (i32.const 16))",
+                text(path)
+            ),
             ["clock"] => format!(
                 "(drop (call $clock_time_get (i32.const 0) (i64.const 0) (i32.const 32)))
                 {print_result}"

@@ -117,8 +117,9 @@ fn proofs_of_hidden_inputs_verify_without_an_option() {
         let here = with_files("in/a in/.env in/.old/b");
         ends(&here, &format!("run copy.wat in {selection} --out each"), 0);
         ends(&here, "verify copy.wat each in --require-all", 0);
-        let packed = ends(&here, "proof pack each in --module copy.wat", 0);
-        assert!(packed.stderr.contains("the pack has hidden inputs"), "{packed:?}");
+        let refused = ends(&here, "proof pack each in --module copy.wat", 2);
+        assert!(refused.stderr.contains("would get hidden inputs"), "{refused:?}");
+        ends(&here, "proof pack each in --module copy.wat --hidden", 0);
         ends(&here, &format!("run copy.wat in {selection} --reduce copy.wat --out all"), 0);
         let ran = ends(&here, "verify copy.wat all/in.proof in", 0);
         assert!(ran.stderr.contains("has also read hidden files"), "{ran:?}");

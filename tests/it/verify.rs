@@ -112,6 +112,7 @@ fn lie(here: &Workplace, file: &str, change: impl FnOnce(&mut Job, &mut Executio
         output: Vec::new(),
         log: Vec::new(),
         usage: Usage { gas: claim.gas(), memory_bytes: 0 },
+        has_read: Default::default(),
         trace: None,
     };
     let mut job = claim.job().clone();

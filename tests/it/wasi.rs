@@ -224,7 +224,7 @@ fn run_with(wat: &str, settings: &WorldSettings, slice: &[u8], assets: &[Asset])
         Invocation {
             args: (*b"one\0two words").into(),
             assets: assets.into(),
-            world: WorldStart { settings: Arc::new(settings.clone()), random_key: None },
+            world: WorldStart { settings: Arc::new(settings.clone()), ..WorldStart::default() },
             trace,
             ..Invocation::new(Box::new(input.unwrap()), LIMITS)
         }

@@ -90,6 +90,7 @@ pub fn execution(outcome: Outcome, proof: Digest) -> Execution {
         output: Vec::new(),
         log: Vec::new(),
         usage: Usage::default(),
+        has_read: Default::default(),
         trace: None,
     }
 }

@@ -44,7 +44,7 @@ fn patterns_limit_what_code_sees_and_changes() {
 }
 
 #[test]
-fn each_sensitive_file_is_named_once_for_a_remote() {
+fn a_remote_is_refused_each_sensitive_file() {
     let root = directory_with(".git/info/exclude w/a w/b w/c w/s/a w/s/c w/own/d");
     for (file, rules) in
         [(".gitignore", "a"), (".git/info/exclude", "/w/b"), ("w/s/.gitignore", "c\n!a")]
@@ -54,23 +54,11 @@ fn each_sensitive_file_is_named_once_for_a_remote() {
     let top = root.path().join("w");
     set_mode(&top.join("own"), 0o700);
     let rules = FileRules::default();
-    let watch = LeakWatch::start(&top, &rules, StepPlace::Remote, |_| ()).unwrap();
-    let notes = || {
-        watch.announce(&list(&top, &rules));
-        watch.take_notes().concat()
-    };
-    assert!(notes().contains("ignores (`a`, `b`, `s/c`) and private files (`own/d`)"));
-    assert_eq!(notes(), "");
-    set_mode(&top.join("c"), 0o600);
-    assert!(notes().contains("remote private files (`c`)"));
-}
-
-#[test]
-fn a_short_list_counts_all_and_prefers_rare_names() {
-    let logs = (0..9).map(|number| format!("{number}.log")).chain(["z.pem".into()]);
-    let data = (0..9).map(|number| (format!("data/{number}"), "data/".into()));
-    let causes = logs.map(|it| (it.clone(), it)).chain(data).collect();
-    assert_eq!(name_list(&causes, 3), "`z.pem`, 9 files in `data/`, `0.log` and 8 more");
+    let check =
+        |access| LeakWatch::start(&top, &rules, access, |_| ()).unwrap().check(&list(&top, &rules));
+    let refusal = check(SensitiveAccess::Refused).err().unwrap().to_string();
+    assert!(refusal.contains("ignores (`a`, `b`, `s/c`) and private files (`own/d`)"), "{refusal}");
+    assert!(check(SensitiveAccess::Allowed).is_ok());
 }
 
 #[test]

@@ -10,7 +10,8 @@ use super::{content, schema};
 use crate::session::{ToolClient, run_on};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_jobs::job::LimitsChoice;
+use compute_base::time::system_clock;
+use compute_jobs::job::{LimitsChoice, Pins};
 use compute_remote::of_module;
 use compute_runner::batch::BatchRequest;
 use compute_sandbox::ComponentSummary;
@@ -86,7 +87,8 @@ impl ComponentTool {
         let slice = NamedTempFile::new()?;
         std::fs::write(&slice, serde_json::to_vec(&arguments)?)?;
         let args = Binary(self.function.clone().into_bytes());
-        let request = BatchRequest { args, limits, ..of_module(self.module, &self.name) };
+        let mut request = BatchRequest { args, limits, ..of_module(self.module, &self.name) };
+        request.unpinned = Pins::default().apply(&mut request.world, system_clock())?;
         let result = run_on(client, self.name(), request, slice.path()).await?.result;
         let shown = match result.outcome.is_done() {
             true => content::text(result.output.as_deref().unwrap_or_default()),

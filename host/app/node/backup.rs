@@ -26,8 +26,10 @@ use super::DataDir;
 use super::fsck::DATABASES;
 use super::required::UNFINISHED_BACKUP;
 
-/// Files that the node builds again, and deliveries that it has not acknowledged.
-const LEFT_OUT: [&str; 4] = ["ledger.index", "turns", "proofs.names", "courier/partial"];
+/// Files that the node builds again, deliveries that it has not acknowledged, and previews, each of
+/// which may be written only once.
+const LEFT_OUT: [&str; 5] =
+    ["ledger.index", "turns", "previews", "proofs.names", "courier/partial"];
 
 const CONFIG: &str = "config.toml";
 

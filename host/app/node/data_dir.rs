@@ -25,6 +25,7 @@
 //! | `state/backup.lock`             | locked while a backup pauses the node (`pause`) |
 //! | `state/made-files/`             | files written for the owner (`made_files`)      |
 //! | `state/write-backs/`            | the open transaction of `exec` (`write_back`)   |
+//! | `state/previews/`               | the last hour's previews of `exec` (`commands`) |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
 //! | `state/film-tasks/`             | videos of clients (`media`)                     |
 //! | `state/split-tasks/`            | split jobs of clients (`split`)                 |

@@ -11,6 +11,7 @@ use crate::program::{self, ProgramLanguage};
 use compute_agents::known::{PYTHON, QUICKJS};
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
+use compute_base::time::system_clock;
 use compute_files::job_inputs::script_name;
 use compute_files::project::Project;
 use compute_files::{Spool, TreeFilter};
@@ -64,15 +65,14 @@ impl ProcessJob {
             assets.push((ROOT_TREE.to_owned(), AssetSource::File(Binary::of_path(copy))));
         }
 
-        let defaults = WorldSettings::default();
-        let world = WorldSettings {
+        let mut world = WorldSettings {
             environment: args.environment(),
-            time_unix_ms: args.time_unix_ms.unwrap_or(defaults.time_unix_ms),
-            seed: Some(args.seed),
             input_name: WITHHELD_INPUT.to_owned(),
             output: OutputSource::CHANGES,
-            ..defaults
+            ..WorldSettings::default()
         };
+        let unpinned = args.pins.pins().apply(&mut world, system_clock());
+        let unpinned = unpinned.context("the system gives no random bytes; name a --seed")?;
         let input = spool.empty()?;
         let request = BatchRequest {
             files: vec![BatchFile::new(path.to_owned(), Some(input.clone()))],
@@ -81,6 +81,7 @@ impl ProcessJob {
             assets,
             limits: args.limits,
             world,
+            unpinned,
             no_cache: args.no_cache,
             ..compute_remote::of_module(Digest::of(b""), &path.to_string_lossy())
         };

@@ -7,10 +7,8 @@ use anyhow::ensure;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 
-use crate::proof::EnvironmentArgs;
-use compute_base::quantity::{count, time_ms};
-use compute_base::random::random_bytes;
-use compute_base::time::system_clock;
+use crate::pins::PinArgs;
+use crate::proof::DisclosureArgs;
 use compute_files::project::GuestDirectory;
 use compute_interface::exclude::ExcludePatterns;
 use compute_jobs::job::LimitsChoice;
@@ -41,13 +39,9 @@ pub struct ExecArgs {
     /// A variable of the guest's environment; without a value, that of this process; may be
     /// repeated
     #[arg(short = 'e', long = "env", value_name = "NAME[=VALUE]", value_parser = parse_variable)]
-    variables: Vec<String>,
-    /// Seed of the guest's random bytes, or `random`
-    #[arg(long, value_name = "N", default_value = "0", value_parser = parse_seed)]
-    pub(super) seed: u64,
-    /// Time at which the guest starts, such as 2026-01-31T12:00:00Z, or `now` [default: 2000-01-01]
-    #[arg(long = "time", value_name = "TIME", value_parser = parse_time)]
-    pub(super) time_unix_ms: Option<u64>,
+    pub(super) variables: Vec<String>,
+    #[command(flatten)]
+    pub(super) pins: PinArgs,
     #[command(flatten)]
     pub(super) limits: LimitsChoice,
     /// Run the guest again, even if its result is known
@@ -58,7 +52,7 @@ pub struct ExecArgs {
     #[arg(short, long, value_name = "DIR")]
     pub(super) out: Option<PathBuf>,
     #[command(flatten)]
-    environment: EnvironmentArgs,
+    pub(super) disclosure: DisclosureArgs,
 }
 
 pub const EXEC_EXAMPLES: &str = "\
@@ -70,7 +64,8 @@ Examples:
   CARGO_TARGET_WASM32_WASIP1_RUNNER='node exec' cargo test --target wasm32-wasip1
 
 Standard input is read to its end, and only if the guest uses it. An unchanged repeat is replayed
-from the cache.
+from the cache, unless the guest has read an unpinned seed or clock. Within an hour of a preview,
+--write makes the changes of that preview, or refuses.
 
 Exit codes: that of the guest, or else 124 a limit, 125 an error of the node, 130 interrupted, 134 a
 trap, 141 a closed pipe.";
@@ -98,10 +93,8 @@ impl ExecArgs {
         Vec::from_iter(variables.map(OsString::into_encoded_bytes)).join(&0)
     }
 
-    /// Returns whether a pack has the variables. Those that the user has spelled out are no secret.
-    pub(super) fn packs_environment(&self) -> Option<bool> {
-        let are_spelled = self.variables.iter().all(|variable| variable.contains('='));
-        self.environment.choice().or(are_spelled.then_some(true))
+    pub(super) const fn makes_pack(&self) -> bool {
+        self.write && self.out.is_some()
     }
 
     /// Refuses each mistake that would otherwise show only after the run.
@@ -112,14 +105,14 @@ impl ExecArgs {
             self.out.as_deref() != Some(Path::new("-")),
             "`exec` prints the output anyway; omit `--out -`, or name a directory"
         );
-        let makes_pack = self.write && self.out.is_some();
+        let has_chosen_environment = self.disclosure.with_environment().is_some();
         ensure!(
-            makes_pack || self.environment.choice().is_none(),
-            "--with-env and --without-env concern a pack; add --write and --out"
+            self.makes_pack() || !(has_chosen_environment || self.disclosure.with_sensitive),
+            "--with-env, --without-env and --with-sensitive concern a pack; add --write and --out"
         );
         ensure!(
-            !makes_pack || self.packs_environment().is_some(),
-            "the pack of --out would have inherited variables, which may be secrets; add \
+            !self.makes_pack() || has_chosen_environment || self.environment().is_empty(),
+            "the pack of --out would get environment variables, which may be secrets; add \
             --with-env to include them, or --without-env"
         );
         Ok(())
@@ -129,12 +122,4 @@ impl ExecArgs {
 fn parse_variable(text: &str) -> Result<String, &'static str> {
     let has_name = !text.is_empty() && !text.starts_with('=');
     has_name.then(|| text.to_owned()).ok_or("NAME or NAME=VALUE is expected, such as LANG=C")
-}
-
-fn parse_seed(text: &str) -> anyhow::Result<u64> {
-    Ok(if text == "random" { u64::from_le_bytes(random_bytes()?) } else { count(text)? })
-}
-
-fn parse_time(text: &str) -> anyhow::Result<u64> {
-    Ok(if text == "now" { system_clock() } else { time_ms(text)? })
 }

@@ -13,6 +13,9 @@ use crate::proof_args::{JobArgs, ProofArgs};
 use crate::result_files::ResultFiles;
 use compute_base::digest::Digest;
 use compute_files::inputs::{InputFile, InputFilter};
+use compute_files::privacy::private_outside;
+use compute_files::project::Project;
+use compute_files::sensitive::SensitiveFiles;
 use compute_files::{NewFiles, Spool};
 use compute_layout::ResultLayout;
 use compute_remote::Session;
@@ -34,10 +37,22 @@ pub struct SavedResult<'a> {
     pub session: &'a Session,
 }
 
+/// Refuses a project whose pack would have sensitive files. The guest need not run for that.
+pub fn check_pack(args: &ExecArgs, project: &Project) -> anyhow::Result<()> {
+    if !args.makes_pack() || args.disclosure.with_sensitive {
+        return Ok(());
+    }
+    let files = SensitiveFiles::of_tree(&project.tree.archive, &project.tree.origins)?;
+    files.refuse("the pack of --out", "leave them out with --exclude PATTERN")
+}
+
 impl SavedResult<'_> {
     pub fn write(&self, out: &Path) -> anyhow::Result<()> {
         if !self.args.write {
-            return self.write_files(out);
+            // The guest may have copied or changed any file that it got.
+            let sources = Vec::from_iter(self.job.project.tree.sources());
+            let private = private_outside(sources.iter().map(PathBuf::as_path), out);
+            return self.write_files(out, self.new_files().private_if(private.is_some()));
         }
         // A pack may have the only copy of the former files, so that of another job stays.
         let job = self.answer.result.proof.job().digest().to_string();
@@ -48,20 +63,20 @@ impl SavedResult<'_> {
 
     fn new_files(&self) -> NewFiles {
         let new_files = NewFiles::new(self.session.made_files(), [self.args.program()], REMEDY);
-        new_files.with_time(self.job.request.world.time_unix_ms / 1_000)
+        new_files.with_time(self.answer.result.proof.job().world.time_unix_ms / 1_000)
     }
 
-    fn write_files(&self, out: &Path) -> anyhow::Result<()> {
+    fn write_files(&self, out: &Path, new_files: NewFiles) -> anyhow::Result<()> {
         let program = self.args.program();
         let inputs = [InputFile::regular(program)];
         let words = self.job.request.args.0.clone();
-        ResultFiles::new(out, &inputs, words, self.new_files())?.write(program, self.answer, None)
+        ResultFiles::new(out, &inputs, words, new_files)?.write(program, self.answer, None)
     }
 
     fn write_pack(&self, pack: &Path) -> anyhow::Result<()> {
         let (program, request) = (self.args.program(), &self.job.request);
         let scratch = tempfile::tempdir().context("cannot create a directory; set TMPDIR")?;
-        self.write_files(scratch.path())?;
+        self.write_files(scratch.path(), self.new_files())?;
         let input = scratch.path().join("stdin");
         std::fs::hard_link(&self.job.input, &input)
             .or_else(|_| std::fs::copy(&self.job.input, &input).map(drop))?;
@@ -73,20 +88,20 @@ impl SavedResult<'_> {
         };
         let mut spool = Spool::default();
         let parts = self.job_parts(&mut spool)?;
-        let options =
-            PackOptions { is_complete: false, with_environment: self.args.packs_environment() };
+        let with_environment = self.args.disclosure.with_environment();
+        let options = PackOptions { is_complete: false, with_environment };
         let signers = Signers::new(self.session, None)?;
         let evidence = Evidence::read(held, &parts)?;
         let mut contents = PackContents::of_proof(&evidence, &signers, &parts, options)?;
 
-        let mut named = self.job.project.tree.sources.clone();
+        let mut named = Vec::from_iter(self.job.project.tree.sources());
         named.push(program.to_owned());
         named.extend((request.world.input_name == STANDARD_INPUT).then(|| "/dev/stdin".into()));
         let disclosure = Disclosure {
             noun: "pack",
             named,
-            has_chosen_environment: true,
-            has_chosen_hidden: true,
+            with_sensitive: self.args.disclosure.with_sensitive,
+            with_hidden: false,
             is_from_pack: true,
         };
         let listing = write_pack(&mut contents, &disclosure, pack, self.new_files())?.listing;

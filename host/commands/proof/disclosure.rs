@@ -1,29 +1,35 @@
-//! `Disclosure`: tells the sender of a pack or a page what it has.
+//! `Disclosure`: tells the sender of a pack or a page what it has, and refuses what the sender
+//! has not chosen.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use anyhow::ensure;
 use clap::Args;
 use serde_json::{Value, json};
 
 use super::privacy::Privacy;
 use crate::print_error;
-use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, describe_files, files_of_steps};
+use compute_agents::{Journal, describe_files, files_of_steps, sensitive_files_of_session};
 use compute_files::left_out::first_of;
+use compute_files::sensitive::SensitiveFiles;
 use compute_verifier::pack::{EntryContent, PackContents};
 
 #[derive(Args)]
-pub struct EnvironmentArgs {
+pub struct DisclosureArgs {
     /// Include the job's environment variables
     #[arg(long, conflicts_with = "without_env")]
     with_env: bool,
     /// Omit the job's environment variables; the recipient must name them
     #[arg(long)]
     without_env: bool,
+    /// Include the files of a tree or a session that are private, lie in `.git`, or that git ignores
+    #[arg(long)]
+    pub with_sensitive: bool,
 }
 
-impl EnvironmentArgs {
-    pub fn choice(&self) -> Option<bool> {
+impl DisclosureArgs {
+    pub fn with_environment(&self) -> Option<bool> {
         (self.with_env || self.without_env).then_some(self.with_env)
     }
 }
@@ -33,8 +39,8 @@ pub struct Disclosure {
     pub noun: &'static str,
     /// The files and directories that the command line names.
     pub named: Vec<PathBuf>,
-    pub has_chosen_environment: bool,
-    pub has_chosen_hidden: bool,
+    pub with_sensitive: bool,
+    pub with_hidden: bool,
     /// The files of a pack have neither their modes, nor the rules of git.
     pub is_from_pack: bool,
 }
@@ -47,35 +53,56 @@ pub struct DisclosedFiles {
 }
 
 impl Disclosure {
-    /// Warns of all that the sender may not expect, and returns the complete list.
+    /// Refuses all that the sender may not expect. Otherwise returns the complete list.
     pub fn review(&self, contents: &mut PackContents) -> anyhow::Result<DisclosedFiles> {
-        let variables = contents.variables()?;
+        self.review_tree(&contents.sensitive_files()?)?;
+        self.check_hidden_inputs(contents)?;
         let mut privacy = self.privacy(contents.sources());
         if let Some(part) = contents.stored_part() {
             privacy.private_part = Some(format!("`{part}` from the node's store"));
         }
-        if !variables.is_empty() {
+        if !contents.variables()?.is_empty() {
             privacy.private_part = Some("environment variables".into());
         }
         let mut sensitive = Vec::new();
         for directory in sessions_in(contents) {
+            let files = self.review_session(&Path::new(".").join(&directory))?;
             self.name_files(&directory, contents)?;
-            if !self.is_from_pack {
-                let files = SensitiveFiles::of_session(&Path::new(".").join(&directory))?;
-                privacy.add_session(&files);
-                sensitive.extend(self.warn_of_sensitive_files(&directory, &files));
+            privacy.add_session(&files);
+            if !files.is_empty() {
+                let [ignored, private] =
+                    [&files.ignored, &files.private].map(|it| Vec::from_iter(it.keys()));
+                let session = directory.to_string_lossy();
+                sensitive
+                    .push(json!({ "session": session, "ignored": ignored, "private": private }));
             }
-        }
-        if !self.has_chosen_hidden {
-            self.warn_of_hidden_inputs(contents);
-        }
-        if !self.has_chosen_environment {
-            self.warn_of_variables(&variables);
         }
         for part in &contents.uncovered {
             print_error("note", &format_args!("left out: {}", part.detail));
         }
         Ok(DisclosedFiles { listing: contents.listing()?.join("\n") + "\n", sensitive, privacy })
+    }
+
+    /// Returns the sensitive files of a session, if the sender has chosen to include them.
+    pub fn review_session(&self, directory: &Path) -> anyhow::Result<SensitiveFiles> {
+        if self.is_from_pack {
+            return Ok(SensitiveFiles::default());
+        }
+        let files = sensitive_files_of_session(directory)?;
+        let remedy = "remove `.session` and repeat the steps with `node mcp --exclude PATTERN`";
+        self.refuse(&files, remedy).map(|()| files)
+    }
+
+    /// Refuses the sensitive files of a tree, unless the sender has chosen to include them.
+    pub fn review_tree(&self, files: &SensitiveFiles) -> anyhow::Result<()> {
+        self.refuse(files, "repeat the run without them, for example with --exclude PATTERN")
+    }
+
+    fn refuse(&self, files: &SensitiveFiles, remedy: &str) -> anyhow::Result<()> {
+        if self.with_sensitive {
+            return Ok(());
+        }
+        files.refuse(&format!("the {}", self.noun), remedy)
     }
 
     /// Returns the privacy of a copy of the named paths and of these sources.
@@ -111,46 +138,31 @@ impl Disclosure {
         Ok(())
     }
 
-    fn warn_of_sensitive_files(&self, directory: &Path, files: &SensitiveFiles) -> Option<Value> {
-        if files.is_empty() {
-            return None;
-        }
-        let (noun, session) = (self.noun, directory.to_string_lossy());
-        let warning = format!(
-            "the {noun} of `{session}` has {}; `node proof pack --json` lists all. If one is \
-            secret, do not send the {noun}: remove `.session`, and repeat the steps with `node mcp \
-            --exclude PATTERN`",
-            files.describe(LISTED_MAX)
-        );
-        print_error("warning", &warning);
-        let ignored = Vec::from_iter(files.ignored.keys());
-        let private = Vec::from_iter(files.private.keys());
-        Some(json!({ "session": session, "ignored": ignored, "private": private }))
-    }
-
     /// Up to 0.5.0, `run` made proofs of files such as `.git/config` unasked.
-    fn warn_of_hidden_inputs(&self, contents: &PackContents) {
-        let is_hidden = |name: &&String| name.starts_with("input/") && name.contains("/.");
-        let hidden: Vec<String> = contents.entries.keys().filter(is_hidden).cloned().collect();
-        if !hidden.is_empty() {
-            let (noun, hidden) = (self.noun, first_of(&hidden));
-            let warning = format!(
-                "the {noun} has hidden inputs: {hidden}. If one is secret, do not send the {noun}: \
-                repeat the run with a new --out"
-            );
-            print_error("warning", &warning);
+    fn check_hidden_inputs(&self, contents: &PackContents) -> anyhow::Result<()> {
+        if self.with_hidden || self.with_sensitive || self.is_from_pack {
+            return Ok(());
         }
-    }
-
-    fn warn_of_variables(&self, names: &[String]) {
-        if !names.is_empty() {
-            let (noun, names) = (self.noun, first_of(names));
-            let warning = format!(
-                "the {noun} has the values of the environment variables {names}. If one is secret, \
-                do not send the {noun}: write it again with --without-env"
-            );
-            print_error("warning", &warning);
+        let named = Vec::from_iter(self.named.iter().filter_map(|it| it.canonicalize().ok()));
+        let is_named = |path: &Path| path.canonicalize().is_ok_and(|path| named.contains(&path));
+        let mut hidden = Vec::new();
+        for (name, entry) in &contents.entries {
+            if let EntryContent::File(path) = &entry.content
+                && name.starts_with("input/")
+                && name.contains("/.")
+                && !is_named(path)
+            {
+                hidden.push(name.clone());
+            }
         }
+        ensure!(
+            hidden.is_empty(),
+            "the {} would get hidden inputs ({}); repeat the run with a new --out, or add \
+            --with-sensitive if none is secret",
+            self.noun,
+            first_of(&hidden)
+        );
+        Ok(())
     }
 }
 

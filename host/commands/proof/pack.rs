@@ -8,7 +8,7 @@ use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
 
-use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs};
+use super::disclosure::{DisclosedFiles, Disclosure, DisclosureArgs};
 use crate::proof_args::ProofArgs;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, print, print_one};
@@ -31,7 +31,7 @@ pub struct PackArgs {
     #[arg(long)]
     complete: bool,
     #[command(flatten)]
-    environment: EnvironmentArgs,
+    disclosure: DisclosureArgs,
     #[command(flatten)]
     proof: ProofArgs,
     /// Print one JSON object instead
@@ -55,7 +55,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let signers = Signers::new(session, args.proof.key.as_deref())?;
     let names_variables =
         !args.proof.job.inputs.world.or(Default::default()).environment.is_empty();
-    let with_environment = args.environment.choice().or(names_variables.then_some(true));
+    let with_environment = args.disclosure.with_environment().or(names_variables.then_some(true));
     let options = PackOptions { is_complete: args.complete, with_environment };
     let context = || format!("cannot pack `{}`", args.paths[0].display());
     let contents = while_showing("comparing", || match PathKind::of(&files.proof) {
@@ -85,8 +85,8 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
             .cloned()
             .chain(args.proof.job.call.file().map(Into::into))
             .collect(),
-        has_chosen_environment: with_environment.is_some(),
-        has_chosen_hidden: args.proof.filter.hidden,
+        with_sensitive: args.disclosure.with_sensitive,
+        with_hidden: args.proof.filter.hidden,
         is_from_pack: false,
     };
     let DisclosedFiles { listing, sensitive, .. } =
@@ -94,7 +94,7 @@ pub fn write(args: &PackArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     list(&contents, &out, &listing, sensitive, args.json)
 }
 
-/// Writes a pack durably, as private as its parts, and warns of what it has.
+/// Writes a pack durably, as private as its parts, unless it has what its sender has not chosen.
 pub fn write_pack(
     contents: &mut PackContents,
     disclosure: &Disclosure,

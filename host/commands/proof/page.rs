@@ -10,20 +10,23 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 
-use super::disclosure::{DisclosedFiles, Disclosure, EnvironmentArgs};
+use super::disclosure::{DisclosedFiles, Disclosure, DisclosureArgs};
 use super::privacy::Privacy;
 use super::read::{ReadResult, read_each};
 use crate::proof_args::{JobArgs, ProofArgs};
 use crate::{ExitStatus, print, print_error, printable};
-use compute_agents::{Journal, LISTED_MAX, SensitiveFiles, shown_files, shown_page};
+use compute_agents::{Journal, sensitive_files_of_session, shown_files, shown_page};
 use compute_base::digest::Digest;
 use compute_files::assets::open_asset;
 use compute_files::job_inputs::JobInputArgs;
-use compute_files::{NewFiles, Spool};
+use compute_files::sensitive::SensitiveFiles;
+use compute_files::{NewFiles, Spool, TreeOrigin};
 use compute_jobs::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
-use compute_layout::Verdict;
 use compute_layout::pack::STATIC_TITLE;
+use compute_layout::{Verdict, assets_of};
+use compute_proof::SliceProof;
 use compute_remote::Session;
+use compute_sandbox::ROOT_TREE;
 use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{
     AnyProof, Evidence, EvidenceKind, HeldFiles, JobParts, OpenedResult, PartRole, PathKind,
@@ -60,7 +63,7 @@ pub struct PageArgs {
     #[arg(long, value_name = "FILE")]
     module: Option<OsString>,
     #[command(flatten)]
-    environment: EnvironmentArgs,
+    disclosure: DisclosureArgs,
     /// Of a session, include only what the page shows, without inputs and variables; nobody can
     /// rerun that page
     #[arg(long)]
@@ -90,17 +93,17 @@ Examples:
   node proof page work --shown-only
   node proof page verify.html
 
-With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments, the
-environment and the program. The command lists them. The page runs the program again in the browser,
-offline. Without a proof, the buyer drops the files on it. The page of a session is a notebook,
-which only `node verify PAGE` runs again.";
+With a proof, the page embeds all that a buyer needs: the proof, the files, the arguments and the
+program. The command lists them. The page runs the program again in the browser, offline. Without a
+proof, the buyer drops the files on it. The page of a session is a notebook, which only `node verify
+PAGE` runs again.";
 
 pub fn write(args: &PageArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let kind = PathKind::of(&args.file);
     let is_result = !matches!(kind, PathKind::Page | PathKind::Other)
         || args.file.extension().is_some_and(|it| it == "zip");
     let needs_result =
-        args.input.is_some() || args.shown_only || args.environment.choice().is_some();
+        args.input.is_some() || args.shown_only || args.disclosure.with_environment().is_some();
     if args.page.is_none() && !needs_result && !is_result {
         let remedy = "name another file for the page, or embed a result with \
             `node proof page PROOF --input FILE`";
@@ -184,17 +187,13 @@ fn collect_shown(
     let html = shown_page(journal, &title)?;
     let line = |path: &String| format!("  start of  {}\n", printable(path));
     let listing: String = shown_files(journal)?.iter().map(line).collect();
-    let sensitive = SensitiveFiles::of_session(directory)?;
-    if !listing.is_empty() && !disclosure.is_from_pack && !sensitive.is_empty() {
-        let warning = format!(
-            "the session has {}; check that no file of the page is a copy of a secret one",
-            sensitive.describe(LISTED_MAX)
-        );
-        print_error("warning", &warning);
+    // Any written file may be the copy of a secret one.
+    if !listing.is_empty() {
+        disclosure.review_session(directory)?;
     }
     let mut privacy = disclosure.privacy(iter::empty());
     if !disclosure.is_from_pack {
-        privacy.add_session(&sensitive);
+        privacy.add_session(&sensitive_files_of_session(directory)?);
     }
     Ok(CollectedPage { title, html, listing, privacy })
 }
@@ -216,8 +215,8 @@ fn collect(
     let disclosure = Disclosure {
         noun: "page",
         named: args.named_files(),
-        has_chosen_environment: args.environment.choice().is_some(),
-        has_chosen_hidden: args.input.as_deref().is_some_and(Path::is_file),
+        with_sensitive: args.disclosure.with_sensitive,
+        with_hidden: false,
         is_from_pack: unpacked.is_some(),
     };
     let mut finish = |mut contents: PackContents, packed: Packed| {
@@ -243,9 +242,16 @@ fn collect(
     ensure!(!args.shown_only, "--shown-only needs a session; of another result, send the output");
     let proof = AnyProof::read_signed(&held.proof)?;
     for path in &args.assets {
-        let digest = open_asset("", path)?.digest();
+        let asset = open_asset("", path)?;
+        let digest = asset.digest();
         let is_asset = proof.proofs().iter().any(|proof| proof.job().assets.contains(&digest));
         ensure!(is_asset, "`{}` is no asset of this run", path.display());
+        let is_tree =
+            |proof: &&SliceProof| assets_of(proof.job()).any(|it| it == (ROOT_TREE, digest));
+        if proof.proofs().iter().any(is_tree) {
+            let origins = [TreeOrigin::Archive(path.clone())];
+            disclosure.review_tree(&SensitiveFiles::of_tree(asset.bytes(), &origins)?)?;
+        }
         parts.packed.insert(digest, path.clone());
     }
     let mut spool = Spool::default();
@@ -260,8 +266,8 @@ fn collect(
     let evidence = Evidence::read(held, &parts)?;
     // This node may have the variables that a pack has left out as secrets.
     let environment = proof.proofs()[0].job().world.environment;
-    let by_default = unpacked.is_none() || parts.packed.contains_key(&environment);
-    let with_environment = args.environment.choice().or(Some(by_default));
+    let is_left_out = unpacked.is_some() && !parts.packed.contains_key(&environment);
+    let with_environment = args.disclosure.with_environment().or(is_left_out.then_some(false));
     let options = PackOptions { is_complete: true, with_environment };
     let mut contents =
         PackContents::of_proof(&evidence, &Signers::new(session, None)?, &parts, options)?;

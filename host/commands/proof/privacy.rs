@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use crate::print_error;
-use compute_agents::SensitiveFiles;
 use compute_files::NewFiles;
 use compute_files::privacy::private_outside;
+use compute_files::sensitive::SensitiveFiles;
 
 pub struct Privacy {
     /// `pack` or `page`.

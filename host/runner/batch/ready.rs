@@ -58,6 +58,7 @@ impl BatchRequest {
             id: self.id.map(|id| id.parse::<SliceId>()).transpose()?,
             reuse: if self.no_cache { Reuse::Never } else { Reuse::Allowed },
             timeout: Some(Duration::from_millis(timeout_ms)),
+            unpinned: self.unpinned,
             ..options
         };
         let key = self.guest_name.parse::<ModuleKey>().ok();

@@ -3,6 +3,7 @@
 //! A proof's *name* is its slice id, after the token and a zero byte unless it is the owner's. Its
 //! *sequence number* is its place in the order of arrival.
 
+use compute_base::digest::Digest;
 use compute_jobs::job::{SliceId, Tenant};
 
 /// With a name: the sequence number, and then a [`ProofRecord`](super::ProofRecord).
@@ -17,10 +18,15 @@ pub const NOTE: u8 = b'm';
 pub const LOG_LENGTH: u8 = b'l';
 /// With a sequence number: the guest's log, or no bytes once that is evicted.
 pub const LOG: u8 = b't';
+/// With a token and a replay key: the sequence number, the seed and the start time of a run whose
+/// guest has read nothing that was unpinned.
+pub const REPLAY: u8 = b'r';
+/// With a sequence number: the key of its record [`REPLAY`].
+pub const REPLAY_OF: u8 = b'q';
 /// With an owner of members: the earnings that releases without a ledger have recorded.
 pub const EARNINGS: u8 = b'e';
 
-pub const NUMBERED: [u8; 5] = [NAME, FILE_NAME, NOTE, LOG_LENGTH, LOG];
+pub const NUMBERED: [u8; 6] = [NAME, FILE_NAME, NOTE, LOG_LENGTH, LOG, REPLAY_OF];
 
 /// Neither a token nor a slice id contains this byte.
 pub const TOKEN_END: u8 = 0;
@@ -48,6 +54,10 @@ pub fn tenant_of(token: &[u8]) -> Tenant {
 
 pub fn proof_key(name: &[u8]) -> Vec<u8> {
     [&[PROOF], name].concat()
+}
+
+pub fn replay_record_key(tenant: &Tenant, replay_key: &Digest) -> Vec<u8> {
+    [&[REPLAY], token_of(tenant), &[TOKEN_END], replay_key.as_bytes()].concat()
 }
 
 pub fn numbered_key(prefix: u8, sequence: u64) -> [u8; 9] {

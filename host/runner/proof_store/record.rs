@@ -3,6 +3,7 @@
 //! A record is a proof or an agreement. If members ran the slice, `SLCNODE1`, a `u32` length and
 //! the node's proof come before theirs. Releases up to 0.4.0 stored only theirs.
 
+use compute_base::digest::Digest;
 use compute_jobs::job::OwnerName;
 use compute_proof::{Agreement, Job, SliceProof};
 
@@ -18,6 +19,7 @@ pub struct NewRecord<'a> {
     pub module_name: Option<&'a str>,
     pub author: Option<&'a OwnerName>,
     pub is_audited: bool,
+    pub replay_key: Option<Digest>,
 }
 
 impl<'a, P: Into<NewProof<'a>>> From<P> for NewRecord<'a> {
@@ -29,6 +31,7 @@ impl<'a, P: Into<NewProof<'a>>> From<P> for NewRecord<'a> {
             module_name: None,
             author: None,
             is_audited: false,
+            replay_key: None,
         }
     }
 }

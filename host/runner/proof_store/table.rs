@@ -6,8 +6,8 @@ use std::io;
 use compute_base::storage::{FormerLayout, KeyOrder, RecordSchema, RecordTree, Transaction};
 
 use super::keys::{
-    FILE_NAME, LOG, LOG_LENGTH, NAME, NOTE, NUMBERED, PROOF, first_number, last_number, name,
-    numbered_key, proof_key, token_in,
+    FILE_NAME, LOG, LOG_LENGTH, NAME, NOTE, NUMBERED, PROOF, REPLAY, REPLAY_OF, first_number,
+    last_number, name, numbered_key, proof_key, replay_record_key, token_in,
 };
 use super::logs::stored_part;
 use super::usage::{LOGS, PROOFS};
@@ -48,6 +48,15 @@ impl RecordSchema for ProofTable {
                 if !sequences.contains(&last_number(&key)) {
                     records.remove(&key)?;
                 }
+            }
+        }
+        for record in records.starting_with(REPLAY..REPLAY + 1) {
+            let (key, value) = record?;
+            match first_number(&value) {
+                sequence if sequences.contains(&sequence) => {
+                    records.insert(&numbered_key(REPLAY_OF, sequence), &key)?;
+                }
+                _ => records.remove(&key)?,
             }
         }
         Ok(())
@@ -102,6 +111,12 @@ pub fn insert(records: &mut ProofChanges, record: &NewRecord<'_>) -> io::Result<
         let module = module_name.map(str::to_owned);
         insert_note(records, sequence, &RunNote { mark: None, author, is_audited, module })?;
     }
+    if let Some(replay_key) = &record.replay_key {
+        let (key, world) = (replay_record_key(tenant, replay_key), &proof.job().world);
+        let numbers = [sequence, world.seed.unwrap_or(0), world.time_unix_ms];
+        records.insert(&key, numbers.map(u64::to_be_bytes).as_flattened())?;
+        records.insert(&numbered_key(REPLAY_OF, sequence), &key)?;
+    }
     insert_log(records, sequence, &stored_part(proof.outcome(), log))?;
     records.insert(&numbered_key(NAME, sequence), &name)
 }
@@ -121,6 +136,12 @@ fn insert_log(records: &mut ProofChanges, sequence: u64, log: &[u8]) -> io::Resu
 pub fn remove(records: &mut ProofChanges, sequence: u64) -> io::Result<()> {
     if let Some(name) = records.get(&numbered_key(NAME, sequence))? {
         records.remove(&proof_key(&name))?;
+    }
+    // A later run may have taken the replay key.
+    if let Some(key) = records.get(&numbered_key(REPLAY_OF, sequence))?
+        && records.get(&key)?.is_some_and(|value| first_number(&value) == sequence)
+    {
+        records.remove(&key)?;
     }
     NUMBERED.into_iter().try_for_each(|prefix| records.remove(&numbered_key(prefix, sequence)))
 }

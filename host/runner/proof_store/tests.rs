@@ -31,6 +31,7 @@ pub fn proof(id: &SliceId, input: &[u8]) -> SliceProof {
         output: vec![],
         log: vec![],
         usage,
+        has_read: Default::default(),
         trace: None,
     };
     let observed = Observed::new(SystemTime::UNIX_EPOCH, Duration::ZERO, usage, "test");

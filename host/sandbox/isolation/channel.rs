@@ -20,7 +20,7 @@ use crate::snapshot::SnapshotWanted;
 use compute_world::limits::HELD_BYTES_MAX;
 use compute_world::limits::Limits;
 use compute_world::outcome::Outcome;
-use compute_world::world::WorldSettings;
+use compute_world::world::{SeedAndTime, WorldSettings};
 
 /// Largest message: the digests and names of a job's assets, and its environment.
 const MESSAGE_BYTES_MAX: usize = 128 << 10;
@@ -61,6 +61,7 @@ pub struct StartRun {
     /// Absent for the default settings.
     pub world: Option<WorldSettings>,
     pub random_key: Option<[u8; 32]>,
+    pub unpinned: SeedAndTime,
     /// `None` if the run must neither begin from a snapshot nor leave one.
     pub snapshot: Option<SnapshotWanted>,
 }
@@ -143,6 +144,7 @@ pub struct RunEnd {
     pub memory_bytes: u64,
     pub output_bytes: u64,
     pub log_bytes: u64,
+    pub has_read: SeedAndTime,
 }
 
 impl RunEnd {

@@ -282,6 +282,7 @@ impl WorkerProcess {
             is_streamed: listener.is_some(),
             world: (*world.settings != WorldSettings::default()).then(|| (*world.settings).clone()),
             random_key: world.random_key.map(|key| *key.as_bytes()),
+            unpinned: world.unpinned,
             snapshot: may_use_snapshot.then_some(SnapshotWanted {
                 bytes_max: snapshot_max,
                 is_for_others: self.common.is_some(),
@@ -372,6 +373,7 @@ impl WorkerProcess {
             output,
             log,
             usage: Usage { gas: end.gas, memory_bytes: end.memory_bytes },
+            has_read: end.has_read,
             trace: None,
             last_state: LastState::default(),
         })

@@ -275,6 +275,7 @@ impl Worker<'_> {
                     memory_bytes: end.usage.memory_bytes,
                     output_bytes: end.output.len() as u64,
                     log_bytes: end.log.len() as u64,
+                    has_read: end.has_read,
                 };
                 channel.queue(&WorkerMessage::Ended(header))?;
                 if header.uses_window() {
@@ -333,6 +334,7 @@ impl Worker<'_> {
         let world = WorldStart {
             settings: start.world.unwrap_or_default().into(),
             random_key: start.random_key.map(Digest::from),
+            unpinned: start.unpinned,
         };
         let invocation = Invocation {
             world,

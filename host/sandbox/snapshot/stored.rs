@@ -14,7 +14,7 @@ use rustix::io::Errno;
 use super::shared::FILE_BYTES;
 use crate::digest::Digest;
 
-const DOMAIN: &str = "compute-host stored snapshot v1";
+const DOMAIN: &str = "compute-host stored snapshot v2";
 
 /// Longest snapshot that is stored. To read a longer one saves little.
 const STORED_BYTES_MAX: u64 = 512 << 20;

@@ -19,6 +19,7 @@ use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
 use crate::signers::Signers;
 use compute_agents::known::KnownProgram;
 use compute_agents::python_data;
+use compute_files::sensitive::SensitiveFiles;
 use compute_jobs::export::{EntrySource, JobFileSupply, OmittedKind, PackBuilder};
 use compute_jobs::job::Asset;
 use compute_layout::{JobFile, JobFileRole, ResultLayout, Verdict};
@@ -313,6 +314,11 @@ impl<'a> PackContents<'a> {
             _ => None,
         });
         files.chain(&self.part_sources).map(PathBuf::as_path)
+    }
+
+    /// Examines the tree of `--root` or `--dir`.
+    pub fn sensitive_files(&self) -> anyhow::Result<SensitiveFiles> {
+        self.parts.root.sensitive_files()
     }
 
     /// Returns the name of an entry that is from the node's store.

@@ -55,6 +55,9 @@ pub struct StepHead {
     /// The zone of local times, from version 3 on; UTC if absent.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time_zone: Option<StepTimeZone>,
+    /// Fresh bytes, which make the random bytes of the job unpredictable. No driver reads them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub nonce: Option<Digest>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

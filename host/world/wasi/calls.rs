@@ -7,7 +7,7 @@ use crate::abi::{HostCall, HostState};
 use crate::interrupt::HostInterrupt;
 use crate::memory::{GuestMemory, pieces};
 use crate::outcome::Outcome;
-use crate::world::{Errno, WasiFailure, WasiResult, World};
+use crate::world::{Errno, WasiFailure, WasiResult, World, check_clock};
 use compute_meter::host_call_gas;
 
 /// Name of the program, as its first argument.
@@ -116,7 +116,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn clock_res_get(&mut self, id: u32, resolution: u32) -> WasiResult<()> {
         self.pay(8, 0)?;
-        self.run.world().clock(id)?;
+        check_clock(id)?;
         self.write_bytes(resolution, &1_000_u64.to_le_bytes())
     }
 

@@ -3,7 +3,7 @@
 use crate::abi::{HostCall, HostState};
 use crate::memory::GuestMemory;
 use crate::world::{
-    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, Inode, ROOT, WasiResult,
+    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, FileTime, Inode, ROOT, WasiResult,
 };
 
 /// File types, as `wasi_snapshot_preview1` numbers them.
@@ -80,7 +80,11 @@ impl HostState {
     /// Returns the status of a node in the layout that guests read.
     pub fn status(&mut self, inode: Inode) -> [u8; 64] {
         let size = self.size(inode);
-        let node = self.world().files.node(inode);
+        let world = self.world();
+        let node = world.files.node(inode);
+        let times = [node.accessed, node.modified, node.changed];
+        let [accessed, modified, changed] = times.map(|time| world.read_time(time));
+        let node = world.files.node(inode);
         let mut status = [0; 64];
         let mut put = |at: usize, number: u64| {
             status[at..at + 8].copy_from_slice(&number.to_le_bytes());
@@ -91,9 +95,9 @@ impl HostState {
         // The top directory has no entry.
         put(24, if inode == ROOT { 1 } else { node.links });
         put(32, size);
-        put(40, node.accessed);
-        put(48, node.modified);
-        put(56, node.changed);
+        put(40, accessed);
+        put(48, modified);
+        put(56, changed);
         status[16] = file_type(node.content.kind());
         status
     }
@@ -237,7 +241,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let now = self.run.world().now();
         let chosen = |set: u32, set_now: u32, time: u64| match (flags & set, flags & set_now) {
             (0, 0) => Ok(None),
-            (_, 0) => Ok(Some(time)),
+            (_, 0) => Ok(Some(FileTime::Absolute(time))),
             (0, _) => Ok(Some(now)),
             _ => Err(Errno::Invalid),
         };

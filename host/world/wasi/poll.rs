@@ -2,7 +2,7 @@
 
 use crate::abi::HostCall;
 use crate::memory::GuestMemory;
-use crate::world::{ContentKind, Errno, WasiResult};
+use crate::world::{ContentKind, Errno, WasiResult, check_clock};
 
 /// Most subscriptions of one call.
 const SUBSCRIPTIONS_MAX: u32 = 4_096;
@@ -87,10 +87,10 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     /// Returns the time until a clock event, in nanoseconds.
     fn wait_time(&mut self, clock: u32, time: u64, flags: u16) -> Result<u64, Errno> {
-        let now = self.run.world().clock(clock)?;
+        check_clock(clock)?;
         match flags {
             0 => Ok(time),
-            ABSOLUTE => Ok(time.saturating_sub(now)),
+            ABSOLUTE => Ok(time.saturating_sub(self.run.world().clock(clock)?)),
             _ => Err(Errno::Invalid),
         }
     }

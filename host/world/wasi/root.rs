@@ -7,7 +7,9 @@ use crate::format::{NotAModule, format_of};
 use crate::interrupt::HostInterrupt;
 use crate::memory::GuestMemory;
 use crate::outcome::Outcome;
-use crate::world::{ArchiveEntry, ArchiveError, Errno, WorldBuilder, names, read_archive};
+use crate::world::{
+    ArchiveEntry, ArchiveError, Errno, FileTime, WorldBuilder, names, read_archive,
+};
 
 /// Bytes of an archive for each unit of gas. To pass over a header of 512 bytes costs little.
 const ARCHIVE_BYTES_PER_UNIT: u64 = 64;
@@ -86,8 +88,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         self.charge_gas(NODE_GAS + names.len() as u64 * COMPONENT_GAS)?;
         self.run.gas_meter.check_interrupt()?;
         let time = match entry.modified_s {
-            0 => self.run.world_start.settings.time_unix_ms.saturating_mul(1_000_000),
-            seconds => seconds.saturating_mul(1_000_000_000),
+            0 => FileTime::START,
+            seconds => FileTime::Absolute(seconds.saturating_mul(1_000_000_000)),
         };
         builder.add(&names, entry.content, root, time).map_err(|errno| {
             UnpackFailure::Entry(String::from_utf8_lossy(&entry.path).into(), errno)

@@ -12,6 +12,8 @@ pub struct ArchiveEntry {
     pub path: Vec<u8>,
     /// Time of the last change in seconds since 1970; 0 if unknown.
     pub modified_s: u64,
+    /// The permission bits, which no guest sees; 0 if unknown.
+    pub mode: u32,
     /// The file, directory or link at the path.
     pub content: ArchiveContent,
 }
@@ -66,7 +68,8 @@ pub fn read_archive<E: From<ArchiveError>>(
             _ => return Err(ArchiveError::Kind(String::from_utf8_lossy(&path).into()).into()),
         };
         let modified_s = entry.header().mtime().unwrap_or(0);
-        each(ArchiveEntry { path, modified_s, content })?;
+        let mode = entry.header().mode().unwrap_or(0);
+        each(ArchiveEntry { path, modified_s, mode, content })?;
     }
     Ok(())
 }

@@ -11,6 +11,7 @@ use super::changes::FirstFiles;
 use super::directory::{ContentKind, Inode};
 use super::errno::Errno;
 use super::file_bytes::FileBytes;
+use super::file_time::FileTime;
 use super::tree::{Content, ROOT};
 use super::{PROCESS_ASSETS, ROOT_TREE, World, WorldStart, WorldVersion, is_file_name};
 use crate::asset::Asset;
@@ -35,7 +36,7 @@ impl WorldBuilder {
         names: &[&[u8]],
         content: ArchiveContent,
         root: &Asset,
-        time: u64,
+        time: FileTime,
     ) -> Result<(), Errno> {
         if !names.iter().all(|name| std::str::from_utf8(name).is_ok_and(is_file_name)) {
             return Err(Errno::Invalid);
@@ -73,7 +74,7 @@ impl WorldBuilder {
     }
 
     /// Returns the directory of this name. A new one is implied.
-    fn enter(&mut self, parent: Inode, name: &[u8], time: u64) -> Result<Inode, Errno> {
+    fn enter(&mut self, parent: Inode, name: &[u8], time: FileTime) -> Result<Inode, Errno> {
         let is_new = self.world.files.directory(parent)?.find(name).is_none();
         let inode = self.world.files.enter_directory(parent, name, time)?;
         if is_new {
@@ -139,7 +140,7 @@ impl World {
         if let Some(root) = root {
             // Neither step fails: a world exists only after both have succeeded.
             let _ = read_archive::<ArchiveError>(root.bytes(), |entry| {
-                let _ = builder.add(&names(&entry.path), entry.content, root, 0);
+                let _ = builder.add(&names(&entry.path), entry.content, root, FileTime::START);
                 Ok(())
             });
         }

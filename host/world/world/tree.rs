@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::directory::{ContentKind, Directory, DirectoryEntry, Inode};
 use super::errno::{Errno, WasiResult};
 use super::file_bytes::FileBytes;
+use super::file_time::FileTime;
 use crate::asset::SharedBytes;
 use crate::interrupt::HostInterrupt;
 use crate::streams::StandardStream;
@@ -66,16 +67,16 @@ impl Content {
     }
 }
 
-/// A file, directory or link. Times are in nanoseconds since 1970.
+/// A file, directory or link.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct WorldNode {
     pub content: Content,
     pub links: u64,
     /// Number of descriptors that refer to the node. It lives until they are closed.
     pub descriptors: u32,
-    pub accessed: u64,
-    pub modified: u64,
-    pub changed: u64,
+    pub accessed: FileTime,
+    pub modified: FileTime,
+    pub changed: FileTime,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -106,7 +107,7 @@ impl WorldNode {
 
 impl Files {
     /// Creates a tree with an empty top directory.
-    pub fn new(now: u64) -> Self {
+    pub fn new(now: FileTime) -> Self {
         let mut tree = Self {
             nodes: HashMap::new(),
             last_inode: 0,
@@ -182,7 +183,7 @@ impl Files {
     }
 
     /// Adds a node without an entry.
-    fn insert(&mut self, content: Content, now: u64) -> Inode {
+    fn insert(&mut self, content: Content, now: FileTime) -> Inode {
         self.last_inode += 1;
         let node = WorldNode {
             links: 0,
@@ -197,7 +198,7 @@ impl Files {
     }
 
     /// Creates a node that only a descriptor refers to.
-    pub(crate) fn create_stream(&mut self, content: Content, now: u64) -> Inode {
+    pub(crate) fn create_stream(&mut self, content: Content, now: FileTime) -> Inode {
         let inode = self.insert(content, now);
         self.node_mut(inode).links = 1;
         inode
@@ -209,7 +210,7 @@ impl Files {
         parent: Inode,
         name: &[u8],
         content: Content,
-        now: u64,
+        now: FileTime,
     ) -> Result<Inode, Errno> {
         if self.nodes.len() >= NODES_MAX {
             return Err(Errno::NoSpace);
@@ -226,7 +227,7 @@ impl Files {
         &mut self,
         parent: Inode,
         name: &[u8],
-        now: u64,
+        now: FileTime,
     ) -> Result<Inode, Errno> {
         self.create(parent, name, Content::Directory(Directory::new(parent)), now)
     }
@@ -244,7 +245,7 @@ impl Files {
         parent: Inode,
         name: &[u8],
         inode: Inode,
-        now: u64,
+        now: FileTime,
     ) -> Result<(), Errno> {
         if self.entries >= NODES_MAX {
             return Err(Errno::NoSpace);
@@ -266,7 +267,7 @@ impl Files {
     }
 
     /// Removes an entry, and its node if nothing else refers to it.
-    pub fn unlink(&mut self, parent: Inode, name: &[u8], now: u64) -> Result<(), Errno> {
+    pub fn unlink(&mut self, parent: Inode, name: &[u8], now: FileTime) -> Result<(), Errno> {
         let inode = self.directory_mut(parent)?.remove(name).ok_or(Errno::NoEntry)?;
         self.entries -= 1;
         let node = self.node_mut(inode);
@@ -291,7 +292,7 @@ impl Files {
         name: &[u8],
         to: Inode,
         new_name: &[u8],
-        now: u64,
+        now: FileTime,
     ) -> Result<(), Errno> {
         let inode = self.directory_mut(from)?.find(name).ok_or(Errno::NoEntry)?;
         self.directory_mut(to)?;
@@ -332,7 +333,12 @@ impl Files {
     }
 
     /// Removes an empty directory.
-    pub fn remove_directory(&mut self, parent: Inode, name: &[u8], now: u64) -> Result<(), Errno> {
+    pub fn remove_directory(
+        &mut self,
+        parent: Inode,
+        name: &[u8],
+        now: FileTime,
+    ) -> Result<(), Errno> {
         let inode = self.directory(parent)?.find(name).ok_or(Errno::NoEntry)?;
         self.movable(inode)?;
         if !self.directory(inode)?.is_empty() {
@@ -342,7 +348,7 @@ impl Files {
     }
 
     /// Records that the content of a node has changed.
-    pub(crate) fn touch(&mut self, inode: Inode, now: u64) {
+    pub(crate) fn touch(&mut self, inode: Inode, now: FileTime) {
         let node = self.node_mut(inode);
         (node.modified, node.changed) = (now, now);
     }
@@ -479,7 +485,7 @@ impl Files {
         &mut self,
         parent: Inode,
         name: &[u8],
-        now: u64,
+        now: FileTime,
     ) -> Result<Inode, Errno> {
         match self.directory(parent)?.find(name) {
             Some(inode) => self.directory(inode).map(|_| inode),

@@ -142,12 +142,12 @@ fn one_forbidden_change_refuses_all() {
         assert!(ran.code == 125 && ran.stderr.contains(reason), "{steps}: {ran:?}");
         assert!(files_in(&here.path("p")) == before && pack() == first_pack, "{steps}");
     }
-    let preview = exec(&here, "--dir p::.", "write .env new").stderr;
-    assert!(preview.contains("would refuse") && preview.contains("--write-hidden"), "{preview}");
     assert_eq!(exec(&here, "--dir p/.git::. --write", "write config evil").code, 125);
     assert_eq!(exec(&here, "--dir p::. --write", "write a new; trap").code, 134);
     assert_eq!(files_in(&here.path("p")), before);
     assert_eq!(fs::read(here.path("outside/x")).unwrap(), b"x");
+    let preview = exec(&here, "--dir p::.", "write .env new").stderr;
+    assert!(preview.contains("would refuse") && preview.contains("--write-hidden"), "{preview}");
     let ran = exec(&here, "--dir p::. --write --write-hidden /.env", "write .env new");
     ran.is(0, "", "changed: p/.env\n");
 }

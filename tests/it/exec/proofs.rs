@@ -52,7 +52,7 @@ fn the_pack_of_a_write_is_enough_and_as_private_as_the_project() {
         let here = project();
         fs::set_permissions(here.path("b"), fs::Permissions::from_mode(mode)).unwrap();
         here.file("tool.wat", tool(&format!("copy; {STEPS}")));
-        let line = "exec --dir . --write --out saved tool.wat -w".split(' ');
+        let line = "exec --dir . --write --out saved --with-sensitive tool.wat -w".split(' ');
         let mut command = here.command_after("umask 022", line);
         command.stdin(File::open(here.file(".input", "piped ")).unwrap());
         let ran = Ran::of(command);
@@ -81,10 +81,12 @@ fn a_pack_spares_an_earlier_result_and_the_pack_of_another_job() {
 }
 
 #[test]
-fn an_inherited_variable_enters_a_pack_only_by_choice() {
+fn a_variable_enters_a_pack_only_by_choice() {
     let here = project();
-    let ran = exec(&here, "--dir . --write --out saved --env PATH", STEPS);
-    assert!(ran.code == 125 && ran.stdout.is_empty() && ran.stderr.contains("--with-env"));
+    for variable in ["PATH", "KEY=secret"] {
+        let ran = exec(&here, &format!("--dir . --write --out saved --env {variable}"), STEPS);
+        assert!(ran.code == 125 && ran.stdout.is_empty() && ran.stderr.contains("--with-env"));
+    }
     assert_eq!(exec(&here, "--dir . --write --out saved --env PATH --without-env", STEPS).code, 3);
     let pack = packs_in(&here.path("saved")).remove(0);
     assert_eq!(Workplace::new().node(["verify".into(), pack]).code, 2);
@@ -109,27 +111,8 @@ fn a_guest_can_write_to_the_directory_above_the_results() {
     assert_eq!(ran.code, 0, "{ran:?}");
 }
 
-/// Release 0.6.0 has applied `--exclude` only to inputs.
 #[test]
-fn exclusions_leave_a_root_without_the_inputs_whole() {
-    let here = project();
-    here.file("tool.wat", tool("cat lookup.json"));
-    here.file("library/lookup.json", "table");
-    here.file("in/a", "");
-    here.file("in/b.json", "");
-    let job = "--module tool.wat --root library";
-    for out in ["results", "library/results"] {
-        let ran = here.run(&format!("run in {job} --exclude *.json --out {out}"));
-        assert!(ran.code == 0 && ran.stderr.contains("does not remove `lookup.json`"), "{ran:?}");
-        assert_eq!(fs::read(here.path(format!("{out}/a.output"))).unwrap(), b"table");
-        for exclude in ["", " --exclude *.json"] {
-            assert_agrees(&here, &format!("verify {out}/a.proof in/a {job}{exclude}"));
-        }
-    }
-}
-
-#[test]
-fn a_match_that_stays_in_an_archive_gets_a_warning() {
+fn an_exclusion_that_would_stay_in_a_root_is_refused() {
     let here = project();
     here.file("tool.wat", tool("cat keys/a.pem"));
     here.file("library/keys/a.pem", "key");
@@ -138,10 +121,15 @@ fn a_match_that_stays_in_an_archive_gets_a_warning() {
     let mut tar = Command::new("tar");
     tar.args(["-cf", "root.tar", "-C", "library", "."]).current_dir(here.path(""));
     assert!(tar.status().unwrap().success());
-    for (pattern, is_match) in [("*.pem", true), ("/keys/", true), ("b.pem", false)] {
-        let ran = here.run(&format!("run tool.wat in --root root.tar --exclude {pattern} --out -"));
-        assert!(ran.stdout.starts_with("key"), "{ran:?}");
-        assert_eq!(ran.stderr.contains("does not remove `keys/a.pem`"), is_match, "{ran:?}");
+    for root in ["library", "root.tar"] {
+        let run = |pattern: &str| {
+            here.run(&format!("run tool.wat in --root {root} --exclude {pattern} --out -"))
+        };
+        for ran in ["*.pem", "/keys/"].map(run) {
+            let is_named = ran.stderr.contains("matches `keys") && ran.stderr.contains("tar");
+            assert!(ran.code == 2 && ran.stdout.is_empty() && is_named, "{ran:?}");
+        }
+        assert_eq!(run("b.pem").stdout, "key");
     }
 }
 

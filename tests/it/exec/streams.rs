@@ -82,11 +82,11 @@ fn the_start_with_input_prints_nothing_twice() {
     let here = Workplace::new();
     let steps = "out name?; err note; random; clock; copy; err end";
     here.file("tool.wat", tool(steps));
-    let prompt = here.command(["exec", "tool.wat"]).output().unwrap().stdout;
+    let prompt = here.command(["exec", "--reproducible", "tool.wat"]).output().unwrap().stdout;
     let mut node = None;
     for (input, is_served) in [("one", false), ("two", false), ("one", false), ("six", true)] {
         node = node.or_else(|| is_served.then(|| TestNode::start_in(&here)));
-        let mut child = start(&here, "", steps);
+        let mut child = start(&here, "--reproducible", steps);
         expect_output(&mut child, "name?");
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
         let ended = child.wait_with_output().unwrap();
@@ -108,23 +108,6 @@ fn a_repeat_is_replayed_with_both_streams_in_their_order() {
     let line = "exec --timeout 1ms --dir project::. tool.wat".split(' ');
     assert_eq!(Ran::of(here.command_after("exec 2>&1", line)), first);
     assert_eq!(here.run("list --json").json().len(), 1);
-}
-
-#[test]
-fn seed_and_time_are_fixed_unless_chosen() {
-    let here = Workplace::new();
-    here.file("tool.wat", tool("random; clock"));
-    let output = |options: &str| {
-        let line = format!("exec --no-cache {options} tool.wat");
-        here.command(line.split_whitespace()).output().unwrap().stdout
-    };
-    let fixed = output("");
-    assert_eq!(fixed, output("--seed 0 --time 2000-01-01T00:00:00Z"));
-    let chosen = output("--seed random --time now --out saved");
-    assert!(chosen[..8] != fixed[..8] && chosen[8..] != fixed[8..]);
-    assert_eq!(here.run("--data-dir other verify tool.wat saved/tool.wat.proof").stdout, "agree\n");
-    assert_eq!(output("--out saved"), fixed);
-    assert_eq!(std::fs::read(here.path("saved/tool.wat.output/stdout")).unwrap(), fixed);
 }
 
 #[test]

@@ -200,17 +200,16 @@ fn a_page_lists_what_a_pack_lists() {
     here.run("module add copy.wat --name copy").output();
     let id = &here.run("run copy a.txt --env SALT=pepper --out . --json").json()[0]["slice_id"];
     let node = TestNode::start_in(&here);
-    for (option, is_included) in [("--with-env", true), ("--without-env", false), ("", true)] {
-        let page = here.run(format!("proof page a.txt.proof sent.html {option}").trim());
-        assert_eq!(page.stderr.contains("variables `SALT`"), option.is_empty(), "{page:?}");
+    here.run("proof page a.txt.proof sent.html").is_error("--with-env");
+    assert!(!here.path("sent.html").exists());
+    for (option, is_included) in [("--with-env", true), ("--without-env", false)] {
+        let page = here.run(&format!("proof page a.txt.proof sent.html {option}"));
         assert_eq!(page.stderr.contains("job/environment (SALT)"), is_included);
         let html = fs::read_to_string(here.path("sent.html")).unwrap();
         assert_eq!(html.contains("=pepper"), is_included);
-        if !option.is_empty() {
-            let pack = here.run(&format!("proof pack a.txt.proof a.txt {option}")).output();
-            let listed = page.stderr.lines().filter_map(|line| line.strip_prefix("page: "));
-            assert!(pack.lines().rev().skip(1).eq(listed.rev()), "{pack}");
-        }
+        let pack = here.run(&format!("proof pack a.txt.proof a.txt {option}")).output();
+        let listed = page.stderr.lines().filter_map(|line| line.strip_prefix("page: "));
+        assert!(pack.lines().rev().skip(1).eq(listed.rev()), "{pack}");
     }
     for (query, is_included) in [("", false), ("?with_env=true", true)] {
         let page = node.get(&format!("/runs/{}/page{query}", id.as_str().unwrap()));
@@ -241,7 +240,8 @@ fn each_copy_of_a_private_file_is_private() {
         let usual = mode(private);
         set_mode(private, 0o700).unwrap();
         let [pack, page, files] = ["zip", "html", "files"].map(|it| format!("{number}.{it}"));
-        here.run(&format!("proof pack out in {job} --root root --out {pack}")).output();
+        here.run(&format!("proof pack out in {job} --root root --with-sensitive --out {pack}"))
+            .output();
         assert_eq!(here.run(&format!("verify {pack} --extract {files}")).code, 0);
         let parts = "--input in/staff/a --module copy.wat --asset table";
         assert_eq!(here.run(&format!("proof page one/a.proof {page} {parts}")).code, 0);

@@ -228,3 +228,29 @@ fn a_pack_of_b22c2adf_is_verified() {
     let verdict = printed(&written_by("b22c2adf-proofs"), "verify packs/named.zip");
     assert!(verdict.starts_with("agree"), "{verdict}");
 }
+
+/// The tree of `exec` has `.env` and an ignored file.
+#[test]
+fn packs_and_proofs_of_b6c19bde_are_verified() {
+    let here = written_by("b6c19bde-proofs");
+    for line in [
+        "packs/exec-write.zip",
+        "packs/plugin.zip",
+        "results/plain/upper.wasm.proof --module results/upper.wasm --dir results/project::.",
+        "results/shouted/quiet.txt.proof results/quiet.txt --module results/plugin.wat",
+    ] {
+        let verdict = printed(&here, &format!("verify {line}"));
+        assert!(verdict.starts_with("agree"), "{line}: {verdict}");
+    }
+}
+
+/// That release has packed the files of `.git`, and the matches of `--exclude` in a root that is
+/// apart from the inputs.
+#[test]
+fn a_proof_of_b6c19bde_is_verified_from_its_root() {
+    let here = written_by("b6c19bde-root");
+    let job = "results/in/a.proof in/a --module tool.wat --root project --exclude *.log";
+    assert!(printed(&here, &format!("verify {job}")).starts_with("agree"));
+    let ran = here.run(&format!("proof pack {job}"));
+    assert!(ran.code == 2 && ran.stderr.contains("project/.git/config"), "{ran:?}");
+}

@@ -1,11 +1,13 @@
 //! `/handlers/MODULE`: stored modules as web services.
 
+use compute_base::time::system_clock;
 use data_encoding::BASE64;
 
 use super::access::{bearer, token};
+use crate::exec::tool;
 use crate::support::fixtures::{COPY, FAILING};
 use crate::support::wasi::cat;
-use crate::support::{Message, TestNode, Workplace, blake3, root};
+use crate::support::{Message, TestNode, Workplace, blake3, root, wait_until};
 
 /// Returns a guest whose output is `head` and then its slice.
 fn answering(head: &str) -> String {
@@ -216,6 +218,46 @@ fn a_complete_response_is_delivered_after_a_trap() {
             (status, "trap_unreachable")
         );
     }
+}
+
+#[test]
+fn a_handler_has_a_fresh_seed_and_the_real_time_unless_pinned() {
+    let node = TestNode::start();
+    for (steps, pins, is_replayed) in [
+        ("out text", "", true),
+        ("random", "", false),
+        ("clock", "", false),
+        ("random", "--seed 5", true),
+        ("clock", "--seed 5", false),
+        ("random; clock", "--reproducible", true),
+        ("clock", "--reproducible --request-time", false),
+    ] {
+        node.here.file("site.wat", tool(&format!("head; {steps}")));
+        assert_eq!(node.here.run("module add site.wat --name site").code, 0);
+        assert_eq!(node.here.run(format!("module configure site {pins}").trim()).code, 0);
+        let first = node.get("/handlers/site");
+        // Two calls in one millisecond have the same time.
+        let now_ms = system_clock();
+        wait_until("the next millisecond", || system_clock() > now_ms);
+        let second = node.get("/handlers/site");
+        let is_same_run = first.headers["slice-id"] == second.headers["slice-id"];
+        assert_eq!([first.body == second.body, is_same_run], [is_replayed; 2], "{steps} {pins}");
+        let head = saved(&Message { body: Vec::new(), ..second.clone() });
+        node.here.file("response", [head.as_bytes(), &second.body].concat());
+        node.here.run("verify response").is(0, "agree\n", "");
+    }
+}
+
+#[test]
+fn the_handler_settings_of_0_7_0_apply() {
+    let node = TestNode::start();
+    node.add_module("site", tool("head; env; random"));
+    node.here.run("module configure site --env A=b");
+    let settings = node.here.path("node-data/state/handlers").read_dir().unwrap().next();
+    let former = r#"{"environment":["A=c"],"request_time":false,"root":null}"#;
+    std::fs::write(settings.unwrap().unwrap().path(), former).unwrap();
+    let [first, second] = [0, 1].map(|_| node.get("/handlers/site").body);
+    assert!(first.starts_with(b"A=c\0") && first != second);
 }
 
 #[test]

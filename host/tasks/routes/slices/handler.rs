@@ -55,11 +55,10 @@ pub async fn call(
 
     let warning = head.warning.clone();
     let slice = Slice::from_bytes(slice).with_names(head.names.clone());
-    let (mut job, options) = head.with_body(Vec::new(), Vec::new());
-    let (module, now_ms) = (job.workload.digest(), service.now_ms());
-    block_in_place(|| service.handlers.apply(&module, &mut job.settings, now_ms))
+    let (job, options) = head.with_body(Vec::new(), Vec::new());
+    let mut request = RunRequest { job, slice, options };
+    block_in_place(|| service.handlers.apply(&mut request, service.now_ms()))
         .map_err(|error| HttpProblem::of_host("storage_failed", &error))?;
-    let request = RunRequest { job, slice, options };
     let ran = service.runner.run_for_output(request).await;
     // Frees the memory of the request before the response reserves its own.
     drop(memory);

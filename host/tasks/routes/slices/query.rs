@@ -126,6 +126,7 @@ impl SliceQuery {
             timeout: Some(Duration::from_millis(timeout_ms)),
             policy: defaults.policy(&caller.tenant, &policy, runner)?,
             priority: Priority::Background,
+            ..RunOptions::default()
         };
         let file_name = guest.file_name.filter(|name| !name.is_empty());
         if file_name.as_ref().is_some_and(|name| name.len() > FILE_NAME_BYTES_MAX) {

@@ -147,6 +147,7 @@ impl TaskRecord {
                 price_max: self.price_max,
             },
             priority: Priority::Background,
+            ..RunOptions::default()
         };
         let file_name = self.file_name.as_deref().filter(|name| !name.is_empty());
         Some(Task {

@@ -110,6 +110,7 @@ fn accepted_tasks_are_unchanged_after_a_restart() {
                     price_max: (at > 1).then_some(at.into()),
                 },
                 priority: Priority::Background,
+                ..RunOptions::default()
             },
             ..task(at)
         })

@@ -2,13 +2,12 @@
 //! can name programs.
 
 use std::collections::HashMap;
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
 use ignore::gitignore::{Gitignore, GitignoreBuilder, gitconfig_excludes_path};
 
-use crate::file_rules::is_ignored_by;
-use crate::journal::Journal;
 use compute_base::private_file::read_shared;
 
 /// Longest text file, and longest index, which then has about a million files.
@@ -39,7 +38,7 @@ impl GitIgnores {
     fn read(&self, top: &Path, directory: &Path) -> Option<Vec<Rc<Gitignore>>> {
         let git = git_directory(directory);
         let mut rules = Vec::new();
-        // The rules around the session's own repository do not apply.
+        // The rules around the repository of `top` do not apply.
         if let Some(above) = directory.parent()
             && !(git.is_some() && top.starts_with(directory))
         {
@@ -57,15 +56,41 @@ impl GitIgnores {
         }
         files.push(".gitignore".into());
         for text in files.iter().filter_map(|file| text_of(&directory.join(file))) {
-            let mut builder = GitignoreBuilder::new(directory);
-            for line in text.trim_start_matches('\u{feff}').lines() {
-                // Git skips an invalid pattern too.
-                builder.add_line(None, line).ok();
-            }
-            rules.extend(builder.build().map(Rc::new));
+            rules.extend(parse_rules(directory, &text).map(Rc::new));
         }
         Some(rules)
     }
+}
+
+/// Parses the `.gitignore` of a directory.
+pub(crate) fn parse_rules(directory: &Path, text: &str) -> Option<Gitignore> {
+    let mut builder = GitignoreBuilder::new(directory);
+    for line in text.trim_start_matches('\u{feff}').lines() {
+        // Git skips an invalid pattern too.
+        builder.add_line(None, line).ok();
+    }
+    builder.build().ok()
+}
+
+/// Returns whether the last of the rules that match a path below `top` ignores it.
+pub fn is_ignored_by<'a>(
+    rules: impl DoubleEndedIterator<Item = &'a Gitignore>,
+    top: &Path,
+    path: &str,
+) -> bool {
+    let whole = top.join(path.trim_end_matches('/'));
+    let mut matches = rules.rev().map(|it| it.matched(&whole, path.ends_with('/')));
+    matches.find(|found| !found.is_none()).is_some_and(|found| found.is_ignore())
+}
+
+/// Returns the directories above a path, each with its `/`, and then the path.
+pub fn from_top(path: &str) -> impl Iterator<Item = &str> {
+    path.trim_end_matches('/').match_indices('/').map(|(at, _)| &path[..=at]).chain([path])
+}
+
+/// Some file systems ignore the case.
+pub(crate) fn is_git(name: &OsStr) -> bool {
+    name.eq_ignore_ascii_case(".git")
 }
 
 fn text_of(file: &Path) -> Option<String> {
@@ -94,15 +119,14 @@ fn git_directory(root: &Path) -> Option<PathBuf> {
     Some(root.join(text_of(&git)?.strip_prefix("gitdir:")?.trim()))
 }
 
-/// Returns whether git's index has the first step of a journal; see gitformat-index(5).
-pub fn tracks_journal(top: &Path) -> Option<bool> {
+/// Returns whether git's index has a file below the canonical `top`; see gitformat-index(5). Version
+/// 4 omits the prefix that a name shares with the previous one, so there only `end` is searched.
+pub fn tracks(top: &Path, file: &Path, end: &str) -> Option<bool> {
     let (root, git) = top.ancestors().find_map(|it| Some((it, git_directory(it)?)))?;
-    let first = Journal::of(top)?.path(1, "json");
-    let name = first.strip_prefix(root).ok()?.as_os_str().as_encoded_bytes();
+    let name = file.strip_prefix(root).ok()?.as_os_str().as_encoded_bytes();
     let index = read_shared(&git.join("index"), INDEX_BYTES_MAX).ok()?;
     let entry = match index.get(7)? {
-        // Version 4 omits the prefix that a name shares with the previous one.
-        4 => b"ion/000001.json\0".to_vec(),
+        4 => [end.as_bytes(), b"\0"].concat(),
         _ => [&name.len().to_le_bytes()[..1], name].concat(),
     };
     Some(index.windows(entry.len()).any(|bytes| bytes == entry))
