@@ -1,5 +1,6 @@
 """`node exec` with Go's formatter on a project of 2,000 files, of which it lists those that it would
-change. Both sides have optimised code. The time is that of the whole command.
+change. Both sides have optimised code. The time is that of the whole command. Go reads the seed and
+the clock, so only a repeat with `--reproducible` is replayed.
 """
 
 import os
@@ -33,6 +34,6 @@ def rows(bench: Bench) -> Iterator[Row]:
         return timed(WASMTIME, "run", "--allow-precompiled", *mount, compiled, "-l", ".").wall_ms / 1000
 
     bench.optimise(node, "module", "add", tool)
-    run, repeat, theirs = bench.medians(9, lambda: exec_s("--no-cache"), exec_s, wasmtime_s)
+    run, repeat, theirs = bench.medians(9, exec_s, lambda: exec_s("--reproducible"), wasmtime_s)
     yield Row("a run", "s", run, theirs, "`wasmtime run`", ratio_max=1.5)
     yield Row("its unchanged repeat", "s", repeat, theirs, "`wasmtime run`", ratio_max=0.1)
