@@ -25,5 +25,5 @@ fn the_documented_trial_works() {
     let ran = Ran::of(shell);
     let counted = blake3("{\"lines\":176,\"words\":1413}\n");
     assert!(ran.stdout.contains(&format!("{counted}  LICENSE\n")), "{ran:?}");
-    assert!(ran.stdout.contains("earned   local: 0.00 with 1 slices"), "{ran:?}");
+    assert!(ran.stdout.contains("earned   anna: 0.00 with 1 slices"), "{ran:?}");
 }
