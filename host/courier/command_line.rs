@@ -5,6 +5,7 @@ mod changes;
 mod folder;
 mod source;
 mod seal;
+mod sender;
 mod remote;
 mod show;
 mod rows;
@@ -30,7 +31,7 @@ use tokio::sync::Notify;
 use self::save::{SaveOptions, save};
 use self::screen::Screen;
 pub use crate::args::CourierCommand;
-use crate::args::{AckCommand, PeerCommand};
+use crate::args::{AckCommand, PeerCommand, SendArguments};
 use crate::base::binary::Binary;
 use crate::base::text::decoded;
 use crate::base::{private_file, process};
@@ -66,6 +67,13 @@ impl CourierNode<'_> {
 
     fn default_destination(&self) -> anyhow::Result<Option<KeyName>> {
         Ok((self.settings)()?.destination.or(DefaultPeer::file_in(&self.state).read()?.0))
+    }
+
+    fn destination_of(&self, arguments: &SendArguments) -> anyhow::Result<Option<KeyName>> {
+        match &arguments.to {
+            Some(to) => Ok(Some(to.clone())),
+            None => self.default_destination(),
+        }
     }
 
     fn peers(&self) -> Result<Peers, CourierError> {

@@ -9,7 +9,7 @@ use compute_interface::terminal::print_error;
 
 use super::CourierNode;
 use crate::args::SendArguments;
-use crate::key::{KeyName, PublicKey};
+use crate::key::PublicKey;
 use crate::sealed::{SEALED_NAME, seal};
 use crate::{HttpForwarder, SendError};
 
@@ -25,7 +25,7 @@ impl Seal {
     /// sealed bundles. If that cannot be asked, a note says so.
     pub fn of(arguments: &SendArguments, node: &CourierNode<'_>) -> anyhow::Result<Option<Self>> {
         let Some(peer) = arguments.seal.clone() else { return Ok(None) };
-        let destination = destination_of(arguments, node)?;
+        let destination = node.destination_of(arguments)?;
         let peer = peer.or_else(|| destination.clone());
         let peer = peer.context("a bundle is sealed for one peer; name it with --to")?;
         ensure!(
@@ -81,21 +81,11 @@ pub fn check_word_after_seal(
         return Ok(());
     };
     ensure!(
-        destination_of(arguments, node)?.as_ref() == Some(word)
+        node.destination_of(arguments)?.as_ref() == Some(word)
             || node.peers()?.named(word).is_none(),
         "`--seal {word}` would seal for the destination, and take the peer `{word}` for the sender \
         or a file; write `--seal={word}` to seal for this peer, or else `--seal --sender {word}` \
-        or `--seal ./{word}`"
+        or `--files --seal ./{word}`"
     );
     Ok(())
-}
-
-fn destination_of(
-    arguments: &SendArguments,
-    node: &CourierNode<'_>,
-) -> anyhow::Result<Option<KeyName>> {
-    match &arguments.to {
-        Some(to) => Ok(Some(to.clone())),
-        None => node.default_destination(),
-    }
 }

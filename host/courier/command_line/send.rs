@@ -15,17 +15,17 @@ use tokio::io::AsyncReadExt as _;
 
 use super::report::{NotSent, SendReport};
 use super::seal::{Seal, check_word_after_seal};
+use super::sender::sender_in;
 use super::source::{BundleSource, SourceReading, cannot_read, check_names, is_stdin};
 use super::{CourierNode, NO_REPLY, remote};
 use crate::args::{CourierCommand, SendArguments};
 use crate::base::node_files::NodeFiles;
 use crate::base::process;
 use crate::events::{CourierEvent, listed};
-use crate::key::KeyName;
 use crate::routes::delegated::copy_of;
 use crate::routes::outbox::OutboxReply;
 use crate::send::{SendError, SentFile};
-use crate::wire::{BundleName, Sender};
+use crate::wire::BundleName;
 use compute_interface::exclude::ExcludePatterns;
 
 pub fn send(
@@ -89,33 +89,11 @@ fn take_paths(
     node: &CourierNode<'_>,
 ) -> anyhow::Result<Vec<PathBuf>> {
     let mut paths = std::mem::take(&mut arguments.paths);
-    if let ([first, second], false, None) = (&paths[..], arguments.files, &arguments.sender) {
-        let (exists, word) = (second.symlink_metadata().is_ok(), second.to_string_lossy());
-        match word.parse::<Sender>() {
-            Ok(sender) if arguments.on.is_none() => {
-                if exists {
-                    let warning = format!(
-                        "`{word}` is taken as the sender, and the file of that name is not sent; \
-                        `node courier send --files {} {word}` sends both, and `--sender {word}` \
-                        names the sender without this warning",
-                        first.display()
-                    );
-                    print_error("warning", &warning);
-                }
-                if arguments.after_seal.as_ref().is_some_and(|name| name.to_string() == word) {
-                    let note = "is taken as the sender; to seal for a peer, write `--seal=PEER`";
-                    print_error("note", &format_args!("`{word}` {note}"));
-                }
-                if arguments.to.is_none() {
-                    note_peer_as_sender(&sender, node)?;
-                }
-                arguments.sender = Some(sender);
-                paths.pop();
-            }
-            _ if exists => {}
-            Ok(_) => bail!("there is no file `{word}`, and a sender cannot be used with --on"),
-            Err(rule) => bail!("there is no file `{word}`, and {rule}"),
-        }
+    if let ([_, second], false, None) = (&paths[..], arguments.files, &arguments.sender)
+        && let Some(sender) = sender_in(second, arguments, node)?
+    {
+        arguments.sender = Some(sender);
+        paths.pop();
     }
     if paths.len() > 1 {
         ensure!(arguments.name.is_none(), "--name names one file; send that file alone");
@@ -123,17 +101,6 @@ fn take_paths(
         ensure!(!has_stdin, "`-` is standard input, which is sent alone; write a file as `./-`");
     }
     Ok(paths)
-}
-
-/// Prints how to send a bundle to the peer whose name is given as that of the sender.
-fn note_peer_as_sender(sender: &Sender, node: &CourierNode<'_>) -> anyhow::Result<()> {
-    let Ok(name) = sender.to_string().parse::<KeyName>() else { return Ok(()) };
-    let is_destination = node.default_destination()?.as_ref() == Some(&name);
-    if !is_destination && node.peers()?.named(&name).is_some() {
-        let note = "is a peer, and is named as the sender here; to send the bundle to this peer";
-        print_error("note", &format_args!("`{name}` {note}, add `--to {name}`"));
-    }
-    Ok(())
 }
 
 struct SendSession<'a> {

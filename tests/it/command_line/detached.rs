@@ -49,14 +49,13 @@ fn send_refuses_another_peer_after_seal() {
     for line in [
         "pay --seal=carol",
         "pay --seal --sender carol",
-        "pay carol --seal",
-        "pay --seal ./carol",
+        "pay anna --seal",
+        "--files pay --seal ./carol",
         "--seal carol",
         "pay --seal bob",
     ] {
         let ran = send(line);
         assert_eq!(ran.code, 0, "{line}: {ran:?}");
     }
-    let mistyped = send("pay --seal carl");
-    assert!(mistyped.code == 0 && mistyped.stderr.contains("`--seal=PEER`"), "{mistyped:?}");
+    send("pay --seal carl").is_error("`--seal=PEER`");
 }

@@ -91,14 +91,44 @@ fn only_the_second_of_two_words_is_a_sender() {
     for name in ["p", "q", "ä"] {
         side.here.file(name, "equal");
     }
-    let ran = side.run("send p q --json");
-    assert_eq!([column(&ran, "file"), column(&ran, "sender")], ["p", "q"]);
-    assert!(ran.stderr.contains("send --files p q` sends both"), "{ran:?}");
+    let ran = side.run("send p r --json");
+    assert_eq!([column(&ran, "file"), column(&ran, "sender")], ["p", "r"]);
     for (options, files) in
         [("--files", "p q"), ("--sender q", "p q"), ("", "p ä"), ("", "q p ä ./p")]
     {
         let ran = side.run(&format!("send {options} {files} --json"));
         assert_eq!((ran.code, &*column(&ran, "file"), &*ran.stderr), (0, files, ""));
+    }
+}
+
+#[test]
+fn a_sender_that_may_be_a_file_or_a_peer_is_refused() {
+    let (side, carol) = (Side::with("destination = \"bob\""), Side::new().key());
+    side.add_peer("bob", &Side::new().key(), "");
+    side.add_peer("carol", &carol, "");
+    side.here.file("node-data/state/remotes/studio.json", "");
+    for name in ["a", "b", "in/a"] {
+        side.here.file(name, name);
+    }
+    let peers = format!("carol Carol carol: me@carol:in @CAROL carol/ bob,carol {carol}");
+    for (words, remedy) in [
+        ("b in ./b in/", "--files"),
+        (&peers, "--to carol"),
+        ("bob: me@host:in courier://host:7701", "--to PEER"),
+        ("studio", "--on studio"),
+        ("b.cvs *.txt in/missing -", "does not exist"),
+    ] {
+        for word in words.split(' ') {
+            let ran = side.run(&format!("send a {word}"));
+            ran.is_error(remedy);
+            ran.is_error(&format!("`--sender {word}`"));
+        }
+    }
+    side.run("send in b --incremental").is_error("--files");
+    assert_eq!(side.ids("").len(), 0);
+    for words in ["alice", "alice@example.org", "bob", "carol --to bob", "--sender b"] {
+        let ran = side.run(&format!("send a {words} --json"));
+        assert_eq!((ran.code, &*column(&ran, "to"), &*ran.stderr), (0, "bob", ""), "{words}");
     }
 }
 
