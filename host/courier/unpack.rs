@@ -192,7 +192,7 @@ fn unpack_file(
 ) -> io::Result<u64> {
     let mode = entry.header().mode()?;
     let attributes = FileAttributes {
-        modified_ns: (i128::from(entry.header().mtime()?) * 1_000_000_000).try_into().ok(),
+        modified_ns: entry.header().mtime()?.cast_signed().checked_mul(1_000_000_000),
         is_executable: mode & EXECUTABLE != 0,
         is_private: mode & 0o004 == 0,
     };

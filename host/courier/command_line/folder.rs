@@ -195,7 +195,14 @@ fn header_of(metadata: &Metadata) -> anyhow::Result<Header> {
     header.set_mode(mode);
     header.set_uid(0);
     header.set_gid(0);
-    header.set_mtime(u64::try_from(metadata.mtime()).unwrap_or(0));
+    match u64::try_from(metadata.mtime()) {
+        Ok(seconds) => header.set_mtime(seconds),
+        // GNU tar writes a time before 1970 as a big-endian two's complement.
+        Err(_) => {
+            let bytes = i128::from(metadata.mtime()).to_be_bytes();
+            header.as_old_mut().mtime.copy_from_slice(&bytes[4..]);
+        }
+    }
     header.set_size(0);
     Ok(header)
 }

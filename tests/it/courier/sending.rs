@@ -205,6 +205,23 @@ fn files_arrive_with_their_modes_and_without_exclusions() {
 }
 
 #[test]
+fn times_before_1970_arrive_in_a_folder() {
+    let (carrier, destination, _node) = pair();
+    let times = [1, 86_400, 1_500_000_000];
+    for seconds in times {
+        let file = File::open(carrier.here.file(&format!("in/{seconds}"), "old")).unwrap();
+        file.set_modified(UNIX_EPOCH - Duration::from_secs(seconds)).unwrap();
+    }
+    let id = carrier.run("send in").output();
+    carrier.run("flush").output();
+    destination.run(&format!("save {id}")).output();
+    for seconds in times {
+        let (_, time) = mode_and_time(&destination.here.path(format!("in/{seconds}")));
+        assert_eq!(time, -seconds.cast_signed());
+    }
+}
+
+#[test]
 fn a_folder_with_other_times_is_a_repeat() {
     let side = Side::new();
     let was = |option: &str| column(&side.run(&format!("send in --json {option}")), "was");
