@@ -93,6 +93,10 @@ use crate::base::line_file::{LineFile, LineFileError};
 use crate::base::time::Clock;
 use crate::key::{KeyName, PublicKey, Signer};
 
+/// Continues a message about a missing destination.
+const FIRST_PEER: &str = ", because this node has no peer; run `node courier invite NAME` on the \
+    receiver, and then `node courier peer add NAME INVITATION --default` here";
+
 #[derive(Debug, thiserror::Error)]
 pub enum CourierError {
     #[error(transparent)]
@@ -242,10 +246,7 @@ impl Courier {
     pub(crate) fn peer_for(&self, destination: Option<&KeyName>) -> Result<Peer, String> {
         let Some(name) = destination.cloned().or_else(|| self.default_destination()) else {
             if self.peers().list().is_empty() {
-                return Err("there is no destination, because this node has no peer; run `node \
-                courier invite NAME` on the receiver, and then `node courier peer add NAME \
-                INVITATION --default` here"
-                    .to_owned());
+                return Err(format!("there is no destination{FIRST_PEER}"));
             }
             return Err("no default destination is set; set one with `node courier peer default \
             NAME`, or send the bundle again with --to"

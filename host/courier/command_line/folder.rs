@@ -14,7 +14,7 @@ use compute_folders::rules::{UNKNOWN_KIND, check_target};
 use compute_folders::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
 use tar::{Builder, EntryType, Header};
 
-use crate::base::node_files::NodeFiles;
+use crate::base::node_files::{NodeFiles, is_refused};
 use crate::base::private_file;
 use crate::digest::{Digest, Hasher};
 use crate::unpack::FolderTally;
@@ -22,6 +22,10 @@ use crate::wire::FileAttributes;
 use compute_interface::exclude::{ExcludePatterns, UNREADABLE_REMEDY, is_system_file};
 
 const CONTENT_DOMAIN: &str = "compute-host courier folder v1";
+
+/// Replaces the error of [`NodeFiles::check`] for an entry, which the user has not named.
+pub const OF_A_NODE: &str =
+    "it is the data or a secret of a node, which never enters a bundle; leave it out with --exclude";
 
 /// A folder that is to be packed under `name`, without system files.
 pub struct FolderToPack<'a> {
@@ -82,6 +86,7 @@ impl FolderToPack<'_> {
                         Some(io::ErrorKind::PermissionDenied) => {
                             anyhow!("{error:#}; {UNREADABLE_REMEDY}")
                         }
+                        _ if is_of_node(&error) => anyhow!(OF_A_NODE),
                         _ => error,
                     }
                 });
@@ -179,6 +184,10 @@ impl Packer<'_> {
         names.sort();
         Ok(names)
     }
+}
+
+pub fn is_of_node(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(is_refused)
 }
 
 fn header_of(metadata: &Metadata) -> anyhow::Result<Header> {

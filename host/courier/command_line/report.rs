@@ -7,6 +7,7 @@ use compute_interface::terminal::{ExitStatus, print, print_error};
 
 use super::source::BundleSource;
 use super::{count, remote, show};
+use crate::FIRST_PEER;
 use crate::args::SendArguments;
 use crate::commands::INTERRUPTED;
 use crate::events::{CourierEvent, SendStatus, listed};
@@ -30,6 +31,7 @@ pub struct SendReport {
     pub is_list: bool,
     pub excluded: u64,
     pub has_patterns: bool,
+    pub has_peers: bool,
     pub grown: Vec<PathBuf>,
     /// The files of each note, by its kind and text.
     pub notes: BTreeMap<(&'static str, String), Vec<PathBuf>>,
@@ -51,6 +53,12 @@ impl SendReport {
             destination += match on {
                 None => ", and is tried again",
                 Some(_) => "; --again repeats it",
+            };
+        }
+        if matches!(reply.sent, CourierEvent::Sent { to: None, .. }) {
+            destination += match self.has_peers {
+                true => "; set one with `node courier peer default NAME`, or send it again with --to",
+                false => FIRST_PEER,
             };
         }
         if let Some(reason) = remote::dropped_as_repeat(reply, request) {

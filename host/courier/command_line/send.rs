@@ -65,6 +65,7 @@ pub fn send(
             json,
             is_list,
             has_patterns,
+            has_peers: !node.peers()?.list().is_empty(),
             excluded: (given - paths.len()) as u64,
             grown: Vec::new(),
             notes: BTreeMap::new(),

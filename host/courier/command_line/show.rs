@@ -42,10 +42,7 @@ pub fn text(event: &CourierEvent) -> Table {
             // Standard output has the id alone, for scripts.
             let destination = match to {
                 Some(to) => format!("the bundle of `{sender}` is for the peer `{to}`"),
-                None => format!(
-                    "the bundle of `{sender}` waits for a destination; set one with `node courier \
-                    peer default NAME`, or send it again with --to"
-                ),
+                None => format!("the bundle of `{sender}` waits for a destination"),
             };
             let before = match was {
                 SendStatus::New | SendStatus::Pending => String::new(),

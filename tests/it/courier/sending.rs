@@ -155,6 +155,21 @@ fn a_wrong_argument_is_refused_before_anything_is_sent() {
 }
 
 #[test]
+fn the_advice_of_send_fits_the_situation() {
+    let side = Side::new();
+    side.here.file("a", "a");
+    let note = side.run("send a").stderr;
+    assert!(note.contains("peer add") && !note.contains("peer default"), "{note}");
+    side.add_peer("bob", &Side::new().key(), "");
+    assert!(side.run("send a").stderr.contains("peer default NAME"));
+    for line in ["send . --name here --to bob", "send . --name here --to bob --incremental"] {
+        let ran = side.run(line);
+        assert!(ran.code != 0 && ran.stderr.contains("leave it out with --exclude"), "{ran:?}");
+        assert_eq!(side.run(&format!("{line} --exclude node-data")).code, 0);
+    }
+}
+
+#[test]
 fn a_failed_file_is_named_and_the_others_are_sent() {
     let side = Side::with("bundle_bytes_max = 1000");
     let names: Vec<_> = (0..80).map(|number| number.to_string()).collect();

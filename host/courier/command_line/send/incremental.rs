@@ -14,6 +14,7 @@ use super::{SendSession, opened, send_to_own_node};
 use crate::SendError;
 use crate::args::CourierCommand;
 use crate::command_line::catalogs::{CatalogFiles, SendMark};
+use crate::command_line::folder::{OF_A_NODE, is_of_node};
 use crate::command_line::report::NotSent;
 use crate::command_line::source::BundleSource;
 use crate::command_line::{NO_REPLY, count, watch_signals};
@@ -159,6 +160,7 @@ impl ScanTally {
             ScanNote::Lost => self.lost.push(path),
             ScanNote::Unsent(error) => {
                 self.unsent += 1;
+                let error = if is_of_node(&error) { anyhow!(OF_A_NODE) } else { error };
                 // Each other cause names its own remedy.
                 let errno = error.downcast_ref().and_then(io::Error::raw_os_error);
                 let remedy = errno.map_or_else(String::new, |_| format!("; {UNREADABLE_REMEDY}"));
