@@ -41,6 +41,7 @@ mod receive;
 mod parts;
 mod send;
 mod events;
+mod privacy;
 mod removable_media;
 mod find;
 mod args;

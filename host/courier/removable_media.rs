@@ -14,7 +14,7 @@ use super::forward::{
 };
 use super::inbox::InboxPass;
 use super::replies::ReplyObjection;
-use super::wire::{BundleVersion, Delivery};
+use super::wire::{BundleVersion, Delivery, ReceiptId};
 use super::{
     Admission, Courier, CourierError, DeliveryRefusal, FileStatement, FlushMode, SignedReply,
 };
@@ -47,7 +47,10 @@ pub async fn export(
     reply: &mut impl FnMut(CourierEvent),
     interrupted: impl Future<Output = ()>,
 ) -> Result<(), MediaError> {
-    let forwarder = Arc::new(DirectoryForwarder::new(directory.to_owned()));
+    let carrier = courier.clone();
+    // A bundle that cannot be examined may have private files.
+    let is_public = move |id: &ReceiptId| carrier.is_public(id).unwrap_or(false);
+    let forwarder = Arc::new(DirectoryForwarder::new(directory.to_owned(), is_public));
     let route = |destination: Option<&KeyName>| {
         let peer = courier.peer_for(destination)?;
         Ok(to.is_none_or(|to| peer.name == *to).then_some(peer))

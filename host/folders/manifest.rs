@@ -132,6 +132,12 @@ impl IncrementManifest {
         size_of_val(self) + self.entries.iter().map(of_entry).sum::<usize>()
     }
 
+    /// Returns whether all users could read its content and its names. That is unknown for content
+    /// which only the next increment lists.
+    pub fn is_public(&self) -> bool {
+        self.head.ends_scan && !self.entries.iter().any(FolderEntry::is_private)
+    }
+
     /// Returns the bytes of all its files.
     pub fn expanded_bytes(&self) -> u64 {
         self.entries.iter().map(FolderEntry::bytes).sum()
@@ -162,6 +168,15 @@ impl FolderEntry {
 
     pub(crate) const fn is_directory(&self) -> bool {
         matches!(self.item(), Some(FolderItem::Directory { .. }))
+    }
+
+    const fn is_private(&self) -> bool {
+        let is_private = match self.item() {
+            Some(FolderItem::Directory { is_private }) => *is_private,
+            Some(FolderItem::File { attributes, .. }) => attributes.is_private,
+            Some(FolderItem::Link { .. }) | None => false,
+        };
+        is_private || self.private_above != 0
     }
 
     fn check(&self, increment: u64) -> anyhow::Result<()> {

@@ -26,6 +26,7 @@ mod save;
 mod inbox;
 mod incremental;
 mod sealed;
+mod privacy;
 mod attacks;
 mod backoff;
 mod rewards;

@@ -121,6 +121,7 @@ impl BundleSource {
             BundleSourceKind::Redirected(start) => {
                 let file = stdin()?;
                 let metadata = file.metadata()?;
+                sent.attributes.is_private = FileAttributes::of(&metadata).is_private;
                 SteadyFile::new(file, start, &metadata)?.into_bundle(end.clone())
             }
             BundleSourceKind::File => {

@@ -14,7 +14,7 @@
 //!
 //! Each file is written under a temporary name, with `.part` behind its own, flushed, and renamed;
 //! then the directory is flushed. So the medium may be removed at any time. The files are readable
-//! by everybody, because another user reads them on the other machine.
+//! by everybody, because another user reads them on the other machine, except private bundles.
 //!
 //! The directory's content is not trusted, because it comes from another machine. Only regular
 //! files with these names are read. Symbolic links are not followed, and sizes are limited. Other
@@ -28,6 +28,7 @@ use std::fs::{File, OpenOptions, Permissions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 pub use self::label::ExportName;
 use super::checked::{CheckedPieces, ReadFault};
@@ -40,7 +41,7 @@ use crate::key::Signature;
 use crate::proof::Blob;
 use crate::storage::if_exists;
 use crate::wire::{
-    ACKNOWLEDGEMENT_BYTES_MAX, CONFIRMATION_BYTES_MAX, Delivery, SIGNED_NAME_BYTES_MAX,
+    ACKNOWLEDGEMENT_BYTES_MAX, CONFIRMATION_BYTES_MAX, Delivery, ReceiptId, SIGNED_NAME_BYTES_MAX,
     SIGNED_VERSION_BYTES_MAX, STATUS_BYTES_MAX,
 };
 
@@ -52,6 +53,10 @@ const STATUS: &str = "status";
 const DELIVERY: &str = "delivery";
 const ACKNOWLEDGEMENT: &str = "ack";
 
+/// Modes of new files, before the umask.
+const PUBLIC_MODE: u32 = 0o644;
+const PRIVATE_MODE: u32 = 0o600;
+
 /// End of a temporary name.
 const PART: &str = ".part";
 
@@ -60,24 +65,28 @@ const PART: &str = ".part";
 const ENTRIES_MAX: usize = 1_000_000;
 
 /// Exports bundles to a directory, and imports the acknowledgements that came back in it.
-#[derive(Clone, Debug)]
 pub struct DirectoryForwarder {
     directory: PathBuf,
+    is_public: Arc<dyn Fn(&ReceiptId) -> bool + Send + Sync>,
 }
 
 impl DirectoryForwarder {
     /// Creates a forwarder. The directory must exist: if the medium is not mounted, nothing may be
-    /// written in its place.
-    pub const fn new(directory: PathBuf) -> Self {
-        Self { directory }
+    /// written in its place. `is_public` tells whether all users may read a receipt's bundle.
+    pub fn new(
+        directory: PathBuf,
+        is_public: impl Fn(&ReceiptId) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        Self { directory, is_public: Arc::new(is_public) }
     }
 }
 
 impl Forwarder for DirectoryForwarder {
     async fn forward(&self, outbound: OutboundBundle) -> Result<ForwardOutcome, ForwardError> {
         let (receipt, name) = (outbound.delivery.receipt, outbound.to.name.clone());
-        let directory = self.directory.clone();
-        let exported = blocking(move || export(&directory, outbound)).await;
+        let (directory, is_public) = (self.directory.clone(), self.is_public.clone());
+        let mode = move || if is_public(&receipt) { PUBLIC_MODE } else { PRIVATE_MODE };
+        let exported = blocking(move || export(&directory, outbound, mode())).await;
         let exported = exported.unwrap_or_else(|error| Err(ReadFault::Io(io::Error::other(error))));
         exported.map_err(|fault| {
             let directory = self.directory.display();
@@ -100,7 +109,7 @@ impl Forwarder for DirectoryForwarder {
     }
 }
 
-fn export(directory: &Path, outbound: OutboundBundle) -> Result<ForwardOutcome, ReadFault> {
+fn export(directory: &Path, outbound: OutboundBundle, mode: u32) -> Result<ForwardOutcome, ReadFault> {
     let OutboundBundle { delivery, signature, name: signed_name, version, content, .. } = outbound;
     let name = ExportName::of(&delivery);
     // An invalid acknowledgement is ignored, because anybody can write to the directory.
@@ -111,7 +120,12 @@ fn export(directory: &Path, outbound: OutboundBundle) -> Result<ForwardOutcome, 
     }
     let bundle = name.path(directory, BUNDLE);
     if !is_whole(&bundle, delivery.bundle) {
-        copy(&bundle, content, delivery.bundle)?;
+        copy(&bundle, content, delivery.bundle, mode)?;
+    } else if mode == PRIVATE_MODE
+        && let Ok(exported) = open(&bundle)
+    {
+        // An earlier release may have written it. FAT has no modes.
+        let _ = exported.set_permissions(Permissions::from_mode(mode));
     }
     let label = label::to_bytes(&delivery, &signature);
     for (extension, bytes) in [(NAME, signed_name), (VERSION, version), (DELIVERY, Some(label))] {
@@ -140,9 +154,9 @@ fn is_whole(path: &Path, bundle: Blob) -> bool {
     }
 }
 
-fn copy(path: &Path, content: BundleContent, bundle: Blob) -> Result<(), ReadFault> {
+fn copy(path: &Path, content: BundleContent, bundle: Blob, mode: u32) -> Result<(), ReadFault> {
     let mut checked = CheckedPieces::new(content, bundle)?;
-    let mut file = temporary(path).map_err(ReadFault::Io)?;
+    let mut file = temporary(path, mode).map_err(ReadFault::Io)?;
     while let Some(piece) = checked.next()? {
         file.write_all(&piece).map_err(ReadFault::Io)?;
     }
@@ -150,14 +164,14 @@ fn copy(path: &Path, content: BundleContent, bundle: Blob) -> Result<(), ReadFau
 }
 
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = temporary(path)?;
+    let mut file = temporary(path, PUBLIC_MODE)?;
     file.write_all(bytes)?;
     persist(file, path)
 }
 
 /// Creates the file under its temporary name. Replaces what is left from an export that ended when
 /// the medium was removed: otherwise such files would fill the medium.
-fn temporary(path: &Path) -> io::Result<tempfile::NamedTempFile> {
+fn temporary(path: &Path, mode: u32) -> io::Result<tempfile::NamedTempFile> {
     let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::NotFound.into());
     };
@@ -166,7 +180,7 @@ fn temporary(path: &Path) -> io::Result<tempfile::NamedTempFile> {
         .prefix(name)
         .rand_bytes(0)
         .suffix(PART)
-        .permissions(Permissions::from_mode(0o644))
+        .permissions(Permissions::from_mode(mode))
         .tempfile_in(directory)
 }
 
@@ -193,6 +207,12 @@ pub enum DirectoryError {
     Damaged { path: PathBuf, reason: &'static str },
     #[error("cannot import `{}`: {reason}; remove it from the directory", path.display())]
     NotAFile { path: PathBuf, reason: &'static str },
+    #[error(
+        "`{}` is private to the user who has exported it; give it to this user with `chown`, or \
+        send it with --seal",
+        path.display()
+    )]
+    Private { path: PathBuf },
     #[error("`{}` has more than {ENTRIES_MAX} files, and the others were not read; export to an \
     empty directory", path.display())]
     TooMany { path: PathBuf },
@@ -267,7 +287,12 @@ pub struct ExportedBundle {
 impl ExportedBundle {
     /// Opens the bundle and checks its length. The caller must check its digest.
     pub fn open_bundle(&self) -> Result<File, DirectoryError> {
-        let file = open(&self.bundle)?;
+        let file = open(&self.bundle).map_err(|error| match error {
+            DirectoryError::Io { path, cause } if cause.kind() == io::ErrorKind::PermissionDenied => {
+                DirectoryError::Private { path }
+            }
+            other => other,
+        })?;
         let length = file.metadata().map_err(|cause| io_at(&self.bundle, cause))?.len();
         if length != self.delivery.bundle.bytes {
             let reason = "its length differs from the one in its delivery";

@@ -224,6 +224,10 @@ impl CourierStore {
         self.bundles.open(&bundle.blake3)
     }
 
+    pub(crate) fn bundle_path(&self, bundle: &Blob) -> std::path::PathBuf {
+        self.bundles.path(&bundle.blake3)
+    }
+
     /// Moves a damaged bundle aside, so that it is no longer used.
     pub(crate) fn quarantine(
         &self,

@@ -54,8 +54,10 @@ impl Received {
         })
     }
 
+    /// A file whose mode has not travelled may have been private.
     pub fn attributes(&self) -> FileAttributes {
-        self.version.map(|version| version.attributes).unwrap_or_default()
+        let unknown = FileAttributes { is_private: true, ..FileAttributes::default() };
+        self.version.map_or(unknown, |version| version.attributes)
     }
 }
 

@@ -42,7 +42,7 @@ fn outbound(bundle: &[u8], content: &[u8]) -> OutboundBundle {
 
 fn forward(directory: &Path, outbound: OutboundBundle) -> Result<ForwardOutcome, ForwardError> {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-    runtime.block_on(DirectoryForwarder::new(directory.to_owned()).forward(outbound))
+    runtime.block_on(DirectoryForwarder::new(directory.to_owned(), |_| true).forward(outbound))
 }
 
 fn files(directory: &Path) -> Vec<String> {
