@@ -37,7 +37,7 @@ use compute_interface::client::OWNERS_BODY_BYTES_MAX;
 use compute_interface::disk::check_free_space;
 use compute_interface::forwarded::relative_links;
 use compute_interface::interim::interim_layer;
-use compute_interface::keys::KeyService;
+use compute_interface::keys::{KeyService, RotationGuard};
 use compute_interface::line_limit::LineLimit;
 use compute_interface::log::{Routes as _, trace_request};
 use compute_interface::negotiate::check_codings;
@@ -122,6 +122,9 @@ impl AppState {
             clock: system_clock,
             is_stored: Arc::new(is_stored),
         };
+        let courier = Arc::new(courier);
+        let receiver = courier.clone();
+        let guard: Arc<RotationGuard> = Arc::new(move |rotate| receiver.rotate_key(rotate));
         let slices = node.slices(&queues, pools.clone(), stopping);
         Self {
             models: ModelService { models: node.models, slices: slices.clone() },
@@ -130,7 +133,7 @@ impl AppState {
             splits: SplitService { queue: queues.splits, slices: slices.clone() },
             slices,
             videos: VideoService { queue: queues.videos, pools: pools.clone() },
-            courier: Arc::new(courier),
+            courier,
             prices,
             market: MarketService::new(
                 market,
@@ -140,7 +143,7 @@ impl AppState {
             ),
             judge: Arc::new(judge),
             cluster: None,
-            keys: KeyService { keyring: node.keyring, signer: Some(node.signer) },
+            keys: KeyService { keyring: node.keyring, signer: Some(node.signer), guard },
             metrics,
             reserve: node.reserve,
             pools,

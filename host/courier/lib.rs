@@ -9,6 +9,7 @@
 //! side, and `parts` resumes an interrupted bundle there. `removable_media` moves bundles
 //! between nodes without a network. `rewards` copies credit to the market's ledger. `work` is the
 //! loop of a serving node.
+//! `rotation` keeps sealed bundles readable when the node's key changes.
 //! `tls` ties the certificate of the courier's listener to the node's key.
 //! `replies` decides whether a reply settles its receipt, and `increments` what the destination
 //! reports about a folder. `extract` and `unpack` turn a received bundle into files, which `inbox`
@@ -37,6 +38,7 @@ mod extract;
 mod quotas;
 mod increments;
 mod inbox;
+mod rotation;
 mod receive;
 mod parts;
 mod send;
@@ -83,6 +85,7 @@ pub use self::peers::Peer;
 use self::peers::{Address, DefaultPeer, Peers, PeersError};
 use self::quotas::CarrierQuotas;
 use self::receive::{Admission, DeliveryRefusal, IncomingBundle};
+pub use self::rotation::has_received;
 pub use self::routes::{ClosedCourier, CourierService, carrier_routes};
 use self::send::SendError;
 pub use self::send::SentFile;
@@ -92,7 +95,7 @@ use self::versions::FileStatement;
 use self::wire::CourierFileId;
 use crate::base::line_file::{LineFile, LineFileError};
 use crate::base::time::Clock;
-use crate::key::{KeyName, PublicKey, Signer};
+use crate::key::{KeyName, Keyring, PublicKey, Signer};
 
 /// Continues a message about a missing destination.
 const FIRST_PEER: &str = ", because this node has no peer; run `node courier invite NAME` on the \
@@ -128,6 +131,9 @@ fn directory_in(state: &Path) -> PathBuf {
 pub struct Courier {
     store: CourierStore,
     signer: Arc<Signer>,
+    keyring: Keyring,
+    /// Write-locked during a rotation of the key, and read-locked while a bundle is stored.
+    rotation: RwLock<()>,
     peers_file: LineFile<Peers>,
     /// Content of the peers file.
     peers: RwLock<Arc<Peers>>,
@@ -173,6 +179,8 @@ impl Courier {
         Ok(Self {
             store,
             signer,
+            keyring: Keyring::new(state.to_owned()),
+            rotation: RwLock::default(),
             peers_file,
             peers,
             default_file,

@@ -1,12 +1,11 @@
 //! Receiving side: a delivery is checked, stored, published in the inbox, and acknowledged.
 
 use std::collections::HashSet;
-use std::io::{self, Read as _};
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use compute_folders::IncrementManifest;
-use compute_interface::body::CHUNK_BYTES;
 
 use super::inbox::InboxPass;
 use super::quotas::{DeliveryReservation, QuotaError};
@@ -70,6 +69,8 @@ pub enum DeliveryRefusal {
     QuotaFull,
     #[error("the bundle is not the increment that its carrier states: {0}")]
     WrongIncrement(String),
+    #[error("the bundle is sealed for a former key of this node; have it sealed and sent again")]
+    FormerKey,
     #[error("the bundle cannot be stored")]
     Storage(#[source] CourierStoreError),
 }
@@ -95,6 +96,7 @@ impl DeliveryRefusal {
             Self::WrongLength { .. } => ("wrong_length", 422, None),
             Self::WrongDigest => ("wrong_digest", 422, None),
             Self::WrongIncrement(_) => ("wrong_increment", 422, None),
+            Self::FormerKey => ("former_key", 422, None),
             Self::WrongOffset { .. } => ("wrong_offset", 409, None),
             Self::Busy => ("busy", 429, Some(BUSY_RETRY)),
             Self::QuotaFull => ("quota_full", 503, Some(FULL_RETRY)),
@@ -111,6 +113,7 @@ impl DeliveryRefusal {
             self,
             Self::Conflict
                 | Self::WrongIncrement(_)
+                | Self::FormerKey
                 | Self::TooLarge { .. }
                 | Self::Expands { .. }
                 | Self::Expired { .. }
@@ -326,8 +329,12 @@ impl Courier {
         if blob_of(&written) != delivery.bundle {
             return Err(DeliveryRefusal::WrongDigest);
         }
+        let no_rotation = self.rotation.read();
         // The store has the acknowledgement on disk before anybody gets it.
         let acknowledgement = self.acknowledge(delivery)?;
+        if statement.may_be_sealed() && self.is_for_former_key(&written)? {
+            return Err(DeliveryRefusal::FormerKey);
+        }
         // One bad read can look like a bad increment, whose refusal is final.
         let examined = self.examine(statement.clone(), &written);
         let (stated, unsealed) = examined.or_else(|_| self.examine(statement, &written))?;
@@ -336,6 +343,7 @@ impl Courier {
         let unpublished = self.inbox_record(&delivery.carrier);
         let (received, is_new) =
             self.store.receive(written, stated, unpublished, &acknowledgement)?;
+        drop(no_rotation);
         // The reservation's slot limits the threads that one carrier keeps busy here.
         let pass = InboxPass::Temporary;
         self.publish(&delivery.carrier, &delivery.receipt, pass, &mut HashSet::new());
@@ -366,15 +374,7 @@ impl Courier {
     /// Decrypts a sealed increment. Later ones read parts of it, also after a key rotation.
     fn unsealed(&self, written: &WrittenFile) -> Result<Option<WrittenFile>, DeliveryRefusal> {
         let Some((header, rest)) = open_sealed(written)? else { return Ok(None) };
-        let unusable = unusable(written);
-        let mut opened = header.open(&self.signer.key(), rest).map_err(unusable)?;
-        let (mut staged, mut piece) = (self.store.stage_received()?, vec![0; CHUNK_BYTES]);
-        loop {
-            match opened.read(&mut piece).map_err(unusable)? {
-                0 => return Ok(Some(staged.finish()?)),
-                bytes => staged.write(&piece[..bytes])?,
-            }
-        }
+        Ok(Some(self.decrypt(&header, rest)?.map_err(unusable(written))?.content))
     }
 
     fn check_increment(

@@ -3,6 +3,7 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
+use std::path::Path;
 
 use super::Courier;
 use super::sealed::{SEALED_NAME, SealedHeader};
@@ -27,6 +28,16 @@ impl FileStatement {
 
     pub fn of_version(signed: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
         BundleVersion::read_signed(signed, delivery).map(Self::Version)
+    }
+
+    /// A file that was sent under its own name is not opened, whatever its first bytes are.
+    pub fn may_be_sealed(&self) -> bool {
+        match self {
+            Self::None => true,
+            Self::Name(name) | Self::Version(BundleVersion { name, .. }) => {
+                name.as_str() == SEALED_NAME
+            }
+        }
     }
 }
 
@@ -97,7 +108,7 @@ impl Courier {
         let key = self.signer.key();
         if to.is_none()
             && *header.recipient() == key.public()
-            && let Some(opened) = if_valid(bundle, header.open(&key, rest))?
+            && let Some(opened) = if_valid(bundle.path(), header.open(&key, rest))?
             && let Some(name) = opened.name()
         {
             return Ok(CourierFileId::of_name(name));
@@ -111,9 +122,11 @@ impl Courier {
         delivery: &Delivery,
         received: Received,
     ) -> Result<Option<Vec<u8>>, CourierStoreError> {
-        let Received { name: Some(name), version: Some(version), increment, .. } = received else {
-            return Ok(None);
-        };
+        // The carrier of a bundle that is stored decrypted must not learn the name inside.
+        let is_decrypted = received.bundle != delivery.bundle;
+        let name = if is_decrypted { SEALED_NAME.parse().ok() } else { received.name };
+        let (Some(name), Some(version)) = (name, received.version) else { return Ok(None) };
+        let increment = received.increment;
         let ReceivedVersion { file, order, mut newest, attributes } = version;
         if let Some(rank) = self.store.newest_received(&delivery.carrier, &file)? {
             newest = newest.max(rank.order);
@@ -139,9 +152,9 @@ pub fn open_sealed(bundle: &WrittenFile) -> Result<Option<(SealedHeader, File)>,
 }
 
 /// Separates a fault of the content, which gives `None`, from one of the disk.
-fn if_valid<T>(bundle: &WrittenFile, read: io::Result<T>) -> Result<Option<T>, StorageError> {
+pub fn if_valid<T>(bundle: &Path, read: io::Result<T>) -> Result<Option<T>, StorageError> {
     match read {
-        Err(error) if error.raw_os_error().is_some() => Err(StorageError::at(bundle.path())(error)),
+        Err(error) if error.raw_os_error().is_some() => Err(StorageError::at(bundle)(error)),
         read => Ok(read.ok()),
     }
 }

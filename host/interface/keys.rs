@@ -14,7 +14,7 @@ use tokio::task::block_in_place;
 use super::log::Routes as _;
 use super::operation::{FieldLocation, Operation};
 use super::problem::HttpProblem;
-use crate::base::key::{Keyring, PublicKey, Signer};
+use crate::base::key::{KeyError, Keyring, PublicKey, RetiredKey, Signer};
 
 /// The keys of a node.
 #[derive(Clone)]
@@ -22,7 +22,12 @@ pub struct KeyService {
     pub keyring: Keyring,
     /// The signer of this process, if it signs. No other process may sign with the same key.
     pub signer: Option<Arc<Signer>>,
+    pub guard: Arc<RotationGuard>,
 }
+
+/// Secures the data that only the present key opens, and then calls the rotation.
+pub type RotationGuard =
+    dyn Fn(&dyn Fn() -> Result<RetiredKey, KeyError>) -> anyhow::Result<RetiredKey> + Send + Sync;
 
 /// Replaces the node's key with a new one.
 #[derive(Serialize)]
@@ -63,18 +68,19 @@ impl KeyService {
 }
 
 async fn rotate(
-    State(KeyService { keyring, signer }): State<KeyService>,
+    State(KeyService { keyring, signer, guard }): State<KeyService>,
 ) -> Result<Json<RotatedKey>, HttpProblem> {
-    let retired = block_in_place(|| match signer {
+    let rotate = || match &signer {
         Some(signer) => signer.rotate(&keyring, SystemTime::now()),
         None => keyring.rotate(SystemTime::now()),
-    });
+    };
+    let retired = block_in_place(|| guard(&rotate));
     let rotation = retired.map_err(|error| HttpProblem::of_host("key", &error))?.rotation;
     Ok(Json(RotatedKey { public_key: rotation.successor(), former: rotation.former() }))
 }
 
 async fn import(
-    State(KeyService { keyring, signer }): State<KeyService>,
+    State(KeyService { keyring, signer, .. }): State<KeyService>,
     Json(ImportKey { file }): Json<ImportKey>,
 ) -> Result<Json<PublicKey>, HttpProblem> {
     let imported = block_in_place(|| match signer {

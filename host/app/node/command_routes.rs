@@ -7,9 +7,9 @@ use axum::{Extension, Router};
 use compute_agents::{AgentService, Runtimes};
 use compute_base::storage::{Reserve, StoreTurns};
 use compute_base::time::system_clock;
-use compute_courier::ClosedCourier;
+use compute_courier::{ClosedCourier, has_received};
 use compute_interface::in_turns::in_turns;
-use compute_interface::keys::KeyService;
+use compute_interface::keys::{KeyService, RotationGuard};
 use compute_interface::pools::ServicePools;
 use compute_jobs::modules;
 use compute_market::{Market, MarketService};
@@ -65,7 +65,15 @@ impl LockedDataDir {
 
     /// Returns the route of commands that change the node's key. It needs the directory alone.
     pub fn key_routes(self) -> Router {
-        let routes = KeyService { keyring: self.keyring(), signer: None }.owner_routes();
+        let (directory, keyring) = (self.directory.clone(), self.keyring());
+        let guard: Arc<RotationGuard> = Arc::new(move |rotate| {
+            if !has_received(&directory.state()) {
+                return Ok(rotate()?);
+            }
+            let config = directory.complete_config()?;
+            open_courier(&directory, signer(&keyring)?, &config)?.rotate_key(rotate)
+        });
+        let routes = KeyService { keyring: self.keyring(), signer: None, guard }.owner_routes();
         routes.layer(Extension(Arc::new(self.lock)))
     }
 

@@ -225,7 +225,11 @@ impl CourierChange<'_> {
                 };
                 let (carrier, id) =
                     (acknowledgement.delivery().carrier, acknowledgement.delivery().receipt);
-                if self.get::<Received>(&keys::received(&carrier, &id))?.is_some() {
+                if let Some(first) = self.get::<Received>(&keys::received(&carrier, &id))? {
+                    // A crash during a rotation leaves a sealed bundle beside its content.
+                    if first.is_stored && received.bundle.bytes < first.bundle.bytes {
+                        self.replace_received(&carrier, &id, &first, &received)?;
+                    }
                     return Ok(false);
                 }
                 self.put_received(&carrier, &id, &received);

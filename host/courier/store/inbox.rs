@@ -10,7 +10,7 @@ use super::{CourierChange, CourierStore, CourierStoreError, blob_of, decode, key
 use crate::key::PublicKey;
 use crate::proof::Blob;
 use crate::storage::{KeyValue, StagedFile, StorageError, WrittenFile, encode};
-use crate::wire::{Acknowledgement, CLOCK_SET_MS, IdPrefix, ReceiptId};
+use crate::wire::{Acknowledgement, BundleName, CLOCK_SET_MS, IdPrefix, ReceiptId};
 
 /// Number of expired records that one new bundle removes.
 const EXPIRED_AT_ONCE: usize = 4;
@@ -162,6 +162,27 @@ impl CourierStore {
         self.received.open(&bundle.blake3)
     }
 
+    /// Stores the decrypted content of a sealed bundle in its place, under the name inside.
+    pub(crate) fn replace_sealed(
+        &self,
+        carrier: &PublicKey,
+        id: &ReceiptId,
+        content: WrittenFile,
+        name: BundleName,
+    ) -> Result<(), CourierStoreError> {
+        let _removing = self.bundle_gc.write();
+        let Some(sealed) = self.received(carrier, id)?.filter(|it| it.is_stored) else {
+            return Ok(());
+        };
+        let plain = Received { bundle: blob_of(&content), name: Some(name), ..sealed.clone() };
+        self.received.store(content, &SidecarRecord::Received(plain.clone()).to_record())?;
+        self.change(|change| change.replace_received(carrier, id, &sealed, &plain))?;
+        if !self.database.any_but(&keys::deliveries_of(&sealed.bundle.blake3), &[])? {
+            self.received.remove(&sealed.bundle.blake3)?;
+        }
+        Ok(())
+    }
+
     /// Drops a received bundle. Its acknowledgement is stored until its carrier can no longer ask.
     /// Returns `None` if there is no such bundle.
     pub(crate) fn drop_received(
@@ -213,6 +234,25 @@ impl CourierChange<'_> {
         self.mark(keys::delivered(&received.bundle.blake3, carrier, id));
         self.tally.received += 1;
         self.tally.received_bytes = self.tally.received_bytes.saturating_add(received.bundle.bytes);
+    }
+
+    /// Replaces the record of a stored, sealed bundle with that of its content.
+    pub(super) fn replace_received(
+        &mut self,
+        carrier: &PublicKey,
+        id: &ReceiptId,
+        sealed: &Received,
+        plain: &Received,
+    ) -> Result<(), CourierStoreError> {
+        self.put_live(keys::received(carrier, id), plain, Some(sealed));
+        self.remove(keys::delivered(&sealed.bundle.blake3, carrier, id));
+        self.mark(keys::delivered(&plain.bundle.blake3, carrier, id));
+        let others = self.tally.received_bytes.saturating_sub(sealed.bundle.bytes);
+        self.tally.received_bytes = others.saturating_add(plain.bundle.bytes);
+        match sealed.file() {
+            Some(_) => Ok(()),
+            None => self.add_received(carrier, id, plain),
+        }
     }
 
     /// Marks a bundle as dropped. Its record is stored until its carrier can no longer ask.

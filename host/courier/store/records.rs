@@ -14,7 +14,8 @@ use crate::wire::{
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Received {
-    /// The stored bytes. Those of a sealed increment are decrypted.
+    /// The stored bytes. Those of a sealed bundle are decrypted if it is an increment, or after a
+    /// rotation of the key.
     pub bundle: Blob,
     pub sender: Sender,
     pub hops: u8,

@@ -2,8 +2,11 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::SystemTime;
 
+use compute_base::private_file::replace;
 use compute_host::courier::sealed::SealedHeader;
+use compute_host::key::Keyring;
 
 use super::names::receiver;
 use super::proxy::{Fault, Proxy, answer};
@@ -141,15 +144,82 @@ fn a_damaged_sealed_bundle_is_not_saved() {
 }
 
 #[test]
-fn a_backup_opens_what_was_sealed_before_a_rotation() {
-    let (carrier, destination, _node) = pair();
+fn sealed_bundles_stay_readable_after_a_rotation() {
+    for is_serving in [true, false] {
+        let (carrier, destination, node) = pair();
+        carrier.here.file("house.txt", SECRET);
+        carrier.here.file("plans/roof.txt", SECRET);
+        let ids = carrier.run("send --files house.txt plans --seal").output();
+        carrier.run("flush").output();
+        let node = is_serving.then_some(node);
+        let sealed = ["bundle", "receipts"].map(|it| destination.files("received", it)).concat();
+        let sealed: Vec<_> = sealed.into_iter().map(|it| (fs::read(&it).unwrap(), it)).collect();
+        destination.here.run("key rotate").output();
+        let check = |directory: &str| {
+            for id in ids.lines() {
+                destination.run(&format!("save {id} {directory}")).output();
+            }
+            for file in ["house.txt", "plans/roof.txt"] {
+                let saved = destination.here.path(directory).join(file);
+                assert_eq!(fs::read(saved).unwrap(), SECRET);
+            }
+            destination.here.run("fsck").output();
+        };
+        check("rotated");
+        assert!(sealed.iter().all(|(_, path)| !path.exists()));
+
+        // A crash can leave the sealed files, from which a rebuild must not take the records.
+        drop(node);
+        sealed.iter().for_each(|(bytes, path)| replace(path, bytes).unwrap());
+        fs::remove_dir_all(destination.store().join("queue")).unwrap();
+        destination.run("fsck").output();
+        check("rebuilt");
+    }
+}
+
+#[test]
+fn a_relay_learns_that_a_bundle_is_sealed_for_a_former_key() {
+    let (relay, destination, node) = pair();
+    let (origin, former) = (Side::new(), destination.key());
+    origin.add_peer("relay", &relay.key(), "");
+    origin.add_peer("bob", &former, "");
+    relay.add_peer("origin", &origin.key(), "");
+    origin.here.file("house.txt", SECRET);
+    let send = || origin.run("send house.txt --to relay --seal=bob").stdout;
+    let (early, late) = (send(), send());
+    let stick = origin.here.path("stick");
+    fs::create_dir(&stick).unwrap();
+    origin.run("export stick").output();
+    relay.run(&format!("import {}", stick.display())).output();
+    // The first one arrives before the rotation, and its reply is lost.
+    let proxy = Proxy::between(&relay, &destination, &node);
+    proxy.set(Fault::DropReply);
+    let early = relay.run(&format!("onward {early} --to bob")).stdout;
+    assert_eq!(relay.run("flush --retry-for 0s").code, 1);
+    proxy.set(Fault::None);
+
+    destination.here.run("key rotate").output();
+    let statement = destination.state().join(format!("keys/retired/{former}.rotation"));
+    relay.run(&format!("peer follow {}", statement.display())).output();
+    relay.run("flush").output();
+    destination.run(&format!("save {early}")).output();
+    relay.run(&format!("onward {late} --to bob")).output();
+    let ran = relay.run("flush");
+    assert!(ran.code == 1 && ran.stderr.contains("sealed for a former key"), "{ran:?}");
+    assert!(relay.ids("--dead").len() == 1 && !tells(&relay.state()));
+}
+
+#[test]
+fn a_backup_opens_what_an_earlier_rotation_has_left_sealed() {
+    let (carrier, destination, node) = pair();
     carrier.here.file("house.txt", SECRET);
     let id = carrier.run("send house.txt alice --seal").output().trim_end().to_owned();
     assert_eq!(carrier.run("flush").code, 0);
     let waiting = carrier.run("send house.txt alice --seal").output().trim_end().to_owned();
     let former = destination.key();
     destination.here.run("key export backup.key").output();
-    destination.here.run("key rotate").output();
+    assert_eq!(node.stop(), 0);
+    Keyring::new(destination.state()).rotate(SystemTime::now()).unwrap();
     let ran = destination.run(&format!("save {id}"));
     ran.is_error("--key-file");
     destination.run(&format!("save {id} --key-file backup.key")).output();
