@@ -143,6 +143,7 @@ pub fn measure(bundles: u64) {
             signature,
             name: None,
             version: None,
+            repeated: None,
             content,
         };
         let Ok(ForwardOutcome::Acknowledged(reply)) = http.forward(parcel).await else {

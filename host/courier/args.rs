@@ -195,7 +195,7 @@ pub struct SendArguments {
     #[arg(long, requires = "incremental")]
     #[serde(skip)]
     pub merge: bool,
-    /// Deliver a file even if the peer has got it as the newest version
+    /// Deliver a file even if the peer still has it as the newest version
     #[arg(long)]
     #[serde(skip)]
     pub again: bool,

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use super::circuit_breaker::{BreakerFailure, CircuitBreaker, FailureScope};
 use super::forward::{BundleContent, ForwardError, ForwardOutcome, Forwarder, OutboundBundle};
+use super::identity::RepeatedReceipt;
 use super::replies::ReplyObjection;
 use super::sealed::{SEALED_NAME, SealedHeader};
 use super::store::{BreakerRecord, FailedAttempt, VerifiedReply};
@@ -42,6 +43,8 @@ pub enum AttemptOutcome {
     Forwarded { credit: u64 },
     /// Exported by a transport that returns the acknowledgement later.
     Exported,
+    /// Success without a transfer: the destination still has the bundle of the `repeated` receipt.
+    Held { repeated: ReceiptId },
     /// Failure with another attempt to follow.
     Failed { error: String, due_ms: u64 },
     /// Broken connection after a part of the bundle has arrived. The same receipt should be next.
@@ -162,14 +165,15 @@ impl Courier {
         retry_ms: Range<u64>,
         abandoned: impl Future<Output = ()>,
     ) -> Result<EndedAttempt, CourierError> {
-        let is_redirected = receipt.version.is_some_and(|it| it.key != Some(to.public_key));
-        if receipt.destination.is_none() || is_redirected {
-            let (courier, receipt, to) = (self.clone(), receipt.clone(), to.clone());
-            if let Some(into) = blocking(move || courier.merge(&receipt, &to)).await?? {
+        let (courier, of, peer) = (self.clone(), receipt.clone(), to.clone());
+        let repeated = match blocking(move || courier.find_repeated(&of, &peer)).await?? {
+            Some(RepeatedReceipt::Merged(into)) => {
                 let outcome = AttemptOutcome::Merged { into };
                 return Ok(EndedAttempt { outcome, took: Duration::ZERO });
             }
-        }
+            Some(RepeatedReceipt::Acknowledged(repeated)) => Some(repeated),
+            None => None,
+        };
         let failures_before = breaker.lock().failures();
         let began = Instant::now();
         let version = self.stated_version(&receipt, to.public_key)?;
@@ -183,7 +187,7 @@ impl Courier {
             };
             (delivery, signed)
         };
-        let sending = self.send_bundle(&*forwarder, &receipt, &to, &delivery, signed);
+        let sending = self.send_bundle(&*forwarder, &receipt, &to, &delivery, signed, repeated);
         let sent = tokio::select! {
             biased;
             sent = sending => sent?,
@@ -196,6 +200,10 @@ impl Courier {
         let acknowledged = match sent {
             Ok(ForwardOutcome::Exported) => {
                 return Ok(EndedAttempt { outcome: AttemptOutcome::Exported, took });
+            }
+            Ok(ForwardOutcome::Held { repeated }) => {
+                blocking(move || self.end_repeat(&receipt, &breaker)).await??;
+                return Ok(EndedAttempt { outcome: AttemptOutcome::Held { repeated }, took });
             }
             Ok(ForwardOutcome::Acknowledged(reply)) => {
                 let (courier, receipt) = (self.clone(), receipt.clone());
@@ -221,6 +229,7 @@ impl Courier {
         to: &Peer,
         delivery: &Delivery,
         CarrierStatements { signature, name, version }: CarrierStatements,
+        repeated: Option<ReceiptId>,
     ) -> Result<Result<ForwardOutcome, AttemptFailure>, CourierError> {
         let bundle = receipt.bundle;
         let courier = self.clone();
@@ -255,6 +264,7 @@ impl Courier {
             signature,
             name,
             version,
+            repeated,
             content,
         };
         match forwarder.forward(outbound).await {

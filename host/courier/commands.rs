@@ -267,14 +267,17 @@ async fn receive_bundle(
 
 impl From<SentBundle> for CourierEvent {
     fn from(sent: SentBundle) -> Self {
-        let SentBundle { id, bytes, sender, to, submitted, replaces, repeats_folder } = sent;
+        let SentBundle { id, bytes, sender, to, submitted, repeated, replaces, repeats_folder } = sent;
         let was = match submitted {
-            SubmitResult::New => SendStatus::New,
             SubmitResult::Known(receipt) if receipt.state == ReceiptState::Dead => SendStatus::Dead,
+            _ if repeated.is_some() => SendStatus::Acknowledged,
+            SubmitResult::New => SendStatus::New,
             SubmitResult::Known(_) => SendStatus::Pending,
             SubmitResult::Credited(_) => SendStatus::Acknowledged,
         };
-        Self::Sent { id, bytes, was, sender, to, replaces, repeats_folder }
+        // The receipt of a repeat leaves no acknowledgement if the peer still has the bundle.
+        let (id, repeat) = repeated.map_or((id, None), |repeated| (repeated, Some(id)));
+        Self::Sent { id, bytes, was, sender, to, repeat, replaces, repeats_folder }
     }
 }
 

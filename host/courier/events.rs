@@ -30,6 +30,9 @@ pub enum CourierEvent {
         sender: Sender,
         /// Peer that gets the bundle. `None` if no destination is set.
         to: Option<KeyName>,
+        /// Receipt that delivers an acknowledged bundle again, unless the peer still has it.
+        #[serde(skip_serializing_if = "Option::is_none")]
+        repeat: Option<ReceiptId>,
         /// Receipt of the same bundle that waited for a destination, and is removed.
         #[serde(skip_serializing_if = "Option::is_none")]
         replaces: Option<ReceiptId>,

@@ -427,7 +427,7 @@ impl<F: Forwarder> FlushRun<F> {
         let summary = &mut self.summary;
         let is_attempt = !matches!(
             outcome,
-            AttemptOutcome::Exported | AttemptOutcome::Merged { .. } | AttemptOutcome::Abandoned
+            AttemptOutcome::Exported | AttemptOutcome::Merged { .. } | AttemptOutcome::Held { .. } | AttemptOutcome::Abandoned
         );
         summary.attempts += u64::from(is_attempt);
         match outcome {
@@ -461,6 +461,7 @@ impl<F: Forwarder> FlushRun<F> {
                     took_us: Some(took_us),
                 });
             }
+            AttemptOutcome::Held { repeated } => on_event(FlushEvent::Held { id, to, repeated }),
             AttemptOutcome::Merged { into } => on_event(FlushEvent::Merged { id, into }),
             AttemptOutcome::ReceiptRemoved | AttemptOutcome::Abandoned => {}
         }

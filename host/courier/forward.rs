@@ -14,7 +14,7 @@ pub use self::directory::{
 };
 pub use self::http::{HttpForwarder, HttpSetupError};
 use super::Peer;
-use super::wire::{Acknowledgement, BundleStatus, Delivery, NotAStatement, Receipt, Statement};
+use super::wire::{Acknowledgement, BundleStatus, Delivery, NotAStatement, Receipt, ReceiptId, Statement};
 use crate::key::Signature;
 
 /// A transport for bundles.
@@ -38,6 +38,8 @@ pub struct OutboundBundle {
     pub name: Option<Vec<u8>>,
     /// Its version, signed by the carrier ([`super::wire::BundleVersion::sign`]).
     pub version: Option<Vec<u8>>,
+    /// The acknowledged receipt that this one repeats. A transport may ask about it first.
+    pub repeated: Option<ReceiptId>,
     /// Bytes of `delivery.bundle`. They are verified while they are read, so the caller need not do
     /// that.
     pub content: BundleContent,
@@ -56,6 +58,8 @@ pub enum BundleContent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForwardOutcome {
     Acknowledged(SignedReply),
+    /// Nothing was sent. The peer's key has signed that it has the bundle of the `repeated` receipt.
+    Held { repeated: ReceiptId },
     /// Exported. The acknowledgement returns by the same transport, and a later attempt finds it.
     Exported,
 }

@@ -20,6 +20,14 @@ struct LastVersion {
     sender: Sender,
     /// `None` if it is uncertain that the destination ends with this version.
     content: Option<Digest>,
+    is_delivered: bool,
+}
+
+/// The receipt that another one repeats.
+pub enum RepeatedReceipt {
+    /// It is pending or dead, and has taken the place of the other one.
+    Merged(ReceiptId),
+    Acknowledged(ReceiptId),
 }
 
 impl Courier {
@@ -28,29 +36,30 @@ impl Courier {
         self.peer_for(receipt.destination.as_ref()).ok().map(|peer| peer.public_key)
     }
 
-    /// Sets the id of a new receipt, and the order of its version. A repeat gets the id of the
-    /// earlier receipt, unless it is to be sent `again`.
+    /// Sets the id of a new receipt, and the order of its version. Unless it is to be sent `again`,
+    /// a repeat of a waiting receipt gets that id. Returns the acknowledged receipt that it repeats.
     pub(crate) fn identify(
         &self,
         receipt: &mut Receipt,
         again: bool,
-    ) -> Result<(), CourierStoreError> {
+    ) -> Result<Option<ReceiptId>, CourierStoreError> {
         let Some(mut version) = receipt.version else {
-            receipt.id = self.id_without_name(receipt, again)?;
-            return Ok(());
+            return Ok(self.identify_without_name(receipt)?.filter(|_| !again));
         };
         // The reply to any increment tells what that to an empty one would.
         if let Some(key) = version.key.filter(|_| receipt.increment.is_some_and(|it| it.is_empty()))
             && let Some(undelivered) = self.undelivered_increments(&version.file, key).next()
         {
             receipt.id = undelivered?.0.id;
-            return Ok(());
+            return Ok(None);
         }
         let again = again || receipt.increment.is_some();
         let last = self.last_version(&version.file, version.key, None)?;
         let mut equal = last.filter(|last| !again && last.content == Some(version.content));
         let doubtful = self.doubtful_order(&version)?;
         equal.take_if(|equal| equal.order < doubtful);
+        // The destination may have lost it, or have a later version that this node has forgotten.
+        let repeated = equal.take_if(|equal| equal.is_delivered && equal.sender == receipt.sender);
         version.order = match &equal {
             Some(equal) => equal.order,
             None => self.next_order(&version)?,
@@ -60,29 +69,29 @@ impl Courier {
             _ => ReceiptId::of_version(&receipt.bundle, &receipt.sender, &version),
         };
         receipt.version = Some(version);
-        Ok(())
+        Ok(repeated.map(|repeated| repeated.id))
     }
 
-    fn id_without_name(
+    fn identify_without_name(
         &self,
-        receipt: &Receipt,
-        again: bool,
-    ) -> Result<ReceiptId, CourierStoreError> {
-        let (waiting, mut id) =
-            (receipt.id_for(None), receipt.id_for(receipt.destination.as_ref()));
+        receipt: &mut Receipt,
+    ) -> Result<Option<ReceiptId>, CourierStoreError> {
+        let waiting = receipt.id_for(None);
         if receipt.destination == self.default_destination()
             && self.store.receipt(&waiting)?.is_some()
         {
-            return Ok(waiting);
+            receipt.id = waiting;
+            return Ok(None);
         }
-        let Some(key) = self.key_for(receipt) else { return Ok(id) };
-        if !again && let Some(credited) = self.store.credited_as(&key, receipt)? {
-            return Ok(credited);
+        receipt.id = receipt.id_for(receipt.destination.as_ref());
+        let Some(key) = self.key_for(receipt) else { return Ok(None) };
+        // The last delivery is the one that the destination most likely has.
+        let mut repeated = self.store.credited_as(&key, receipt)?;
+        while self.store.credit(&receipt.id)?.is_some() {
+            repeated = repeated.and(Some(receipt.id));
+            receipt.id = receipt.id.successor();
         }
-        while self.store.credit(&id)?.is_some() {
-            id = id.successor();
-        }
-        Ok(id)
+        Ok(repeated)
     }
 
     /// Returns the greatest order of a bundle that may have replaced this file without a record: a
@@ -125,6 +134,7 @@ impl Courier {
                 order: version.order,
                 sender: receipt.sender,
                 content: is_certain.then_some(version.content),
+                is_delivered: false,
             }
         });
         let Some(key) = key else { return Ok(undelivered) };
@@ -133,6 +143,7 @@ impl Courier {
             order: file.rank.order,
             sender: file.sender,
             content: file.content,
+            is_delivered: true,
         });
         Ok(delivered.into_iter().chain(undelivered).max_by_key(|last| last.order))
     }
@@ -170,13 +181,17 @@ impl Courier {
         Ok(is_twin.then_some(twin.id))
     }
 
-    /// Removes a receipt that was not sent to the key of `to`, and is a repeat there. Returns the
-    /// receipt that it repeats.
-    pub(crate) fn merge(
+    /// Returns the receipt that `receipt` repeats for the peer `to`. If that one waits too, `receipt`
+    /// is removed, which is possible only if it was not sent to this peer's key.
+    pub(crate) fn find_repeated(
         &self,
         receipt: &Receipt,
         to: &Peer,
-    ) -> Result<Option<ReceiptId>, CourierStoreError> {
+    ) -> Result<Option<RepeatedReceipt>, CourierStoreError> {
+        let is_redirected = receipt.version.is_some_and(|it| it.key != Some(to.public_key));
+        if receipt.destination.is_some() && !is_redirected {
+            return Ok(self.store.repeated(&receipt.id)?.map(RepeatedReceipt::Acknowledged));
+        }
         // Otherwise two receipts could be merged into each other.
         let _one_at_a_time = receipt.version.map(|version| self.lock_file(&version.file));
         let into = match receipt.version {
@@ -193,7 +208,10 @@ impl Courier {
             },
         };
         let Some(into) = into else { return Ok(None) };
-        Ok(self.store.drop_receipt(&receipt.id)?.map(|_| into))
+        if self.store.receipt(&into)?.is_none() {
+            return Ok(Some(RepeatedReceipt::Acknowledged(into)));
+        }
+        Ok(self.store.drop_receipt(&receipt.id)?.map(|_| RepeatedReceipt::Merged(into)))
     }
 
     /// Binds the earlier versions of an acknowledged receipt to the key of its peer. So they are

@@ -9,6 +9,7 @@
 //! side, and `parts` resumes an interrupted bundle there. `removable_media` moves bundles
 //! between nodes without a network. `rewards` copies credit to the market's ledger. `work` is the
 //! loop of a serving node.
+//! `repeats` spares a delivery if the destination still has the bytes.
 //! `rotation` keeps sealed bundles readable when the node's key changes.
 //! `tls` ties the certificate of the courier's listener to the node's key.
 //! `replies` decides whether a reply settles its receipt, and `increments` what the destination
@@ -30,12 +31,13 @@ mod backoff;
 mod forward;
 mod replies;
 mod circuit_breaker;
+mod quotas;
+mod repeats;
 mod attempt;
 mod rewards;
 mod flush;
 mod unpack;
 mod extract;
-mod quotas;
 mod increments;
 mod inbox;
 mod rotation;

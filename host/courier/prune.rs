@@ -14,8 +14,8 @@ use super::args::PruneArguments;
 use super::events::{CourierEvent, PruneTotals};
 use super::inbox::{MarkedInbox, name_of};
 use super::increments::{FolderRecords, HeldFolder};
-use super::store::{InboxFolder, Received, ReceivedFolder, StoredIncrement};
-use super::wire::ReceiptId;
+use super::store::{ContentSum, InboxFolder, Received, ReceivedFolder, StoredIncrement};
+use super::wire::{BundleName, ReceiptId};
 use super::{Courier, SendError};
 use crate::base::time::millis;
 use crate::digest::Digest;
@@ -144,7 +144,14 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         }
         let Some((folder, span)) = ReceivedFolder::of(carrier, received).zip(received.increment)
         else {
-            return Ok(force || self.has_copies_of_whole(received).unwrap_or(false));
+            if force {
+                return Ok(true);
+            }
+            let Ok(Some(content)) = self.copied_content(received) else { return Ok(false) };
+            if !self.arguments.dry_run && received.name.as_ref().is_some_and(BundleName::is_folder) {
+                self.courier.store.note_pruned_content(carrier, id, content)?;
+            }
+            return Ok(true);
         };
         Ok(span.is_empty() || !self.retention(folder)?.needed.contains(&span.last))
     }
@@ -182,10 +189,14 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         Ok(retention)
     }
 
-    fn has_copies_of_whole(&self, received: &Received) -> anyhow::Result<bool> {
+    /// Returns the content of a bundle that is no increment, if the inbox has copies of all of it.
+    fn copied_content(&self, received: &Received) -> anyhow::Result<Option<ContentSum>> {
         let mut file = self.courier.open_received(received)?;
+        let mut content = ContentSum::default();
         if !file.is_folder() {
-            return Ok(self.copies.contains(&digest_of(&mut file.content)?));
+            let digest = digest_of(&mut file.content)?;
+            content.add(&digest);
+            return Ok(self.copies.contains(&digest).then_some(content));
         }
         for entry in tar::Archive::new(file.content).entries()?.raw(true) {
             let mut entry = entry?;
@@ -195,10 +206,11 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
                 _ => continue,
             };
             if !self.copies.contains(&digest) {
-                return Ok(false);
+                return Ok(None);
             }
+            content.add(&digest);
         }
-        Ok(true)
+        Ok(Some(content))
     }
 
     fn remove(&mut self, carrier: &PublicKey, id: ReceiptId, of: &Received) -> anyhow::Result<()> {

@@ -93,6 +93,8 @@ pub struct SentBundle {
     /// Peer that gets the bundle, if a destination is set.
     pub to: Option<KeyName>,
     pub submitted: SubmitResult,
+    /// The acknowledged receipt that this one repeats.
+    pub repeated: Option<ReceiptId>,
     /// Receipt of the same bundle that waited for a destination, and is removed.
     pub replaces: Option<ReceiptId>,
     /// True if the owner sends a folder whole that was sent before.
@@ -298,9 +300,17 @@ impl BundleUpload {
         let is_archive = file.increment.is_none() && own_name.is_some_and(BundleName::is_folder);
         let folder = receipt.version.filter(|_| is_of_owner && is_archive);
         let repeats_folder = folder.map_or(Ok(false), |version| courier.was_sent(&version))?;
-        courier.identify(&mut receipt, file.again)?;
+        let repeated = courier.identify(&mut receipt, file.again)?;
         courier.note_in_folder(&receipt)?;
-        let submitted = courier.store.submit(finished, &receipt)?;
+        let submitted = courier.store.submit_as(finished, &receipt, repeated)?;
+        let repeated = match submitted {
+            SubmitResult::Known(_) if file.again => {
+                courier.store.forget_repeated(&receipt.id)?;
+                None
+            }
+            SubmitResult::Known(_) => courier.store.repeated(&receipt.id)?,
+            SubmitResult::New | SubmitResult::Credited(_) => repeated,
+        };
         if is_of_owner && matches!(submitted, SubmitResult::Known(_)) {
             courier.store.revive(&receipt.id, now_ms, expires_ms)?;
         }
@@ -320,6 +330,7 @@ impl BundleUpload {
             sender,
             to: destination,
             submitted,
+            repeated,
             replaces,
             repeats_folder,
         })

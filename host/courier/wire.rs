@@ -3,7 +3,7 @@
 //! by the destination and says that it has stored the bundle durably. A `SignedRefusal` is signed
 //! by the destination and says that it will not store the bundle. A `BundleVersion` travels beside
 //! a delivery, and for former nodes a `BundleName`. A `BundleStatus` travels beside an
-//! acknowledgement. A `JoinRequest` redeems an invitation.
+//! acknowledgement. A `HeldBundle` answers a repeat. A `JoinRequest` redeems an invitation.
 
 mod name;
 mod version;
@@ -14,6 +14,7 @@ mod statement;
 mod acknowledgement;
 mod signed_version;
 mod status;
+mod held;
 mod refusal;
 mod join;
 
@@ -23,6 +24,7 @@ use data_encoding::BASE64;
 pub(crate) use self::acknowledgement::ACKNOWLEDGEMENT_BYTES_MAX;
 pub use self::acknowledgement::Acknowledgement;
 pub use self::delivery::Delivery;
+pub(crate) use self::held::{HELD_HEADER, HeldBundle, REPEATS_HEADER};
 pub(crate) use self::join::{JoinRequest, invitation_key};
 pub use self::name::BundleName;
 pub(crate) use self::receipt::{CLOCK_SET_MS, IdPrefix};

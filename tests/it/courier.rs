@@ -22,6 +22,7 @@ mod destinations;
 mod names;
 pub mod sending;
 mod versions;
+mod repeats;
 mod save;
 mod inbox;
 mod incremental;

@@ -38,7 +38,7 @@ pub fn json(event: &CourierEvent) -> Table {
 
 pub fn text(event: &CourierEvent) -> Table {
     let line = match event {
-        CourierEvent::Sent { id, was, sender, to, replaces, .. } => {
+        CourierEvent::Sent { id, was, sender, to, repeat, replaces, .. } => {
             // Standard output has the id alone, for scripts.
             let destination = match to {
                 Some(to) => format!("the bundle of `{sender}` is for the peer `{to}`"),
@@ -47,6 +47,10 @@ pub fn text(event: &CourierEvent) -> Table {
             let before = match was {
                 SendStatus::New | SendStatus::Pending => String::new(),
                 SendStatus::Dead => "; it was dead".to_owned(),
+                SendStatus::Acknowledged if repeat.is_some() => {
+                    "; it was acknowledged before, and travels again unless the peer still has it"
+                        .to_owned()
+                }
                 SendStatus::Acknowledged => {
                     "; it was acknowledged before; --again repeats it".to_owned()
                 }
@@ -106,6 +110,7 @@ fn flush(event: &FlushEvent) -> Table {
         FlushEvent::Forwarded { id, to, credit, .. } => {
             Table::Line(format!("{id}  forwarded to {to}, {credit} credited"))
         }
+        FlushEvent::Held { repeated, to, .. } => Table::Line(format!("{repeated}  {to} still has it")),
         FlushEvent::Exported { id, to, bytes } => {
             Table::Line(format!("{id}  {} for {to}", HumanBytes(*bytes)))
         }

@@ -34,6 +34,12 @@ pub enum FlushEvent {
         credit: u64,
         took_us: u64,
     },
+    /// A receipt is removed, because the peer still has the bundle of the `repeated` one.
+    Held {
+        id: ReceiptId,
+        to: KeyName,
+        repeated: ReceiptId,
+    },
     #[serde(rename = "carried")]
     Exported {
         id: ReceiptId,

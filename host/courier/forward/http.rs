@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::BASE64;
-use reqwest::{Client, Method, RequestBuilder};
+use reqwest::{Client, Method, RequestBuilder, Response};
 
 use self::body::BodyProgress;
 pub use self::clients::HttpSetupError;
@@ -34,7 +34,7 @@ use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, Out
 use crate::base::pace::Pace;
 use crate::key::{NodeKey, PublicKey, Signature};
 use crate::sealed::{ACCEPTS_HEADER, SEALED_NAME};
-use crate::wire::{Delivery, JoinRequest};
+use crate::wire::{Delivery, HELD_HEADER, HeldBundle, JoinRequest, REPEATS_HEADER, ReceiptId, statement_in};
 
 /// Time limit to ask a peer what it accepts. The caller can continue without a response.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -111,12 +111,17 @@ impl HttpForwarder {
 
 impl Forwarder for HttpForwarder {
     async fn forward(&self, outbound: OutboundBundle) -> Result<ForwardOutcome, ForwardError> {
-        let OutboundBundle { to, delivery, signature, name, version, content } = outbound;
+        let OutboundBundle { to, delivery, signature, name, version, repeated, content } = outbound;
         let Some(address) = &to.address else { return Err(no_address(&to)) };
         let peer = PeerName { name: to.name.to_string(), address };
         let client = self.clients.of(&to)?;
         let exchange =
             Exchange { forwarder: self, client, peer, delivery, signature, name, version };
+        if let Some(repeated) = repeated
+            && exchange.is_held(repeated).await?
+        {
+            return Ok(ForwardOutcome::Held { repeated });
+        }
         match content {
             BundleContent::File(file) if exchange.delivery.bundle.bytes > WHOLE_BYTES_MAX => {
                 exchange.send_long(file).await
@@ -138,6 +143,28 @@ struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
+    /// Asks whether the peer still has the bundle of an earlier receipt. A node of 0.7.0 ignores the
+    /// question.
+    async fn is_held(&self, repeated: ReceiptId) -> Result<bool, ForwardError> {
+        let request = self.request(Method::HEAD).header(REPEATS_HEADER, repeated.to_string());
+        // The peer reads its copy first, so it gets as much time as for a delivery.
+        let response = self.head(request, self.delivery.bundle.bytes).await?;
+        let answer = statement_in(response.headers(), HELD_HEADER);
+        Ok(answer.is_some_and(|answer| HeldBundle(repeated).is_stated(&answer, &self.delivery)))
+    }
+
+    /// Sends a request without a body, and waits as long as for one with `bytes` bytes.
+    async fn head(&self, request: RequestBuilder, bytes: u64) -> Result<Response, ForwardError> {
+        let request = request.header("upload-length", self.delivery.bundle.bytes);
+        let response = async { request.send().await.map_err(|error| self.peer.unreachable(error)) };
+        let response = self.complete(&BodyProgress::default(), bytes, response).await?;
+        // A node or a proxy that is busy or fails now: the whole bundle would change nothing.
+        if matches!(response.status().as_u16(), 429 | 500 | 502..=504) {
+            return Err(self.peer.refusal(response).await);
+        }
+        Ok(response)
+    }
+
     /// Sends the whole bundle in one request.
     async fn send_whole(&self, content: BundleContent) -> Result<ForwardOutcome, ForwardError> {
         let bundle = self.delivery.bundle;

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use crate::digest::Digest;
 use crate::forward::Message;
 use crate::key::{KeyName, NodeKey, Signer};
+use crate::storage::{DatabaseFiles, if_exists};
 use crate::store::tests::Random;
 use crate::store::{CourierStore, SubmitResult};
 use crate::wire::{CLOCK_SET_MS, FileAttributes};
@@ -72,6 +73,22 @@ impl ModelNode {
         self.courier().follow_rename(&peer).unwrap();
     }
 
+    /// Loses all that it has received, as by a restore from an early backup.
+    fn restore(&mut self) {
+        self.courier = None;
+        let store = directory_in(self.state.path());
+        if_exists(std::fs::remove_dir_all(store.join("received"))).unwrap();
+        DatabaseFiles(&store.join("queue")).remove().unwrap();
+        self.files.clear();
+        self.restart();
+    }
+
+    fn holds(&self, outbound: &OutboundBundle) -> Option<ForwardOutcome> {
+        let repeated = outbound.repeated?;
+        self.courier().answer_repeat(&outbound.delivery, repeated).unwrap()?;
+        Some(ForwardOutcome::Held { repeated })
+    }
+
     fn receive(&mut self, outbound: &OutboundBundle) -> Option<SignedReply> {
         let (courier, delivery) = (self.courier(), &outbound.delivery);
         let acknowledgement = match courier.admit(delivery.clone(), &outbound.signature).ok()? {
@@ -108,6 +125,9 @@ impl Forwarder for Mutex<ModelNetwork> {
         let network = &mut *self.lock();
         let at = network.nodes.iter().position(|(name, _)| *name == outbound.to.name).unwrap();
         let node = &mut network.nodes[at].1;
+        if let Some(held) = node.holds(&outbound) {
+            return Ok(held);
+        }
         match if network.is_reliable { 0 } else { network.random.below(3) } {
             0 => return Ok(ForwardOutcome::Acknowledged(node.receive(&outbound).unwrap())),
             1 => drop(node.receive(&outbound)),
@@ -156,7 +176,7 @@ impl PromiseModel {
 
     async fn step(&mut self) {
         let (at, fresh) = (self.random.below(2) as usize, self.random.below(u64::MAX));
-        let step = self.random.below(32);
+        let step = self.random.below(34);
         println!("step {step} at {at}");
         match step {
             0..=15 => self.send(at),
@@ -181,6 +201,10 @@ impl PromiseModel {
                 node.secret = fresh;
                 node.restart();
             }),
+            31 | 32 => {
+                self.promised[at].clear();
+                self.network.lock().nodes[at].1.restore();
+            }
             _ => {
                 self.promised[at].clear();
                 self.change_key(at, |node| *node = ModelNode::new(fresh));
@@ -216,11 +240,12 @@ impl PromiseModel {
         let file = SentFile { attributes, ..SentFile::default() };
         let mut upload = upload.unwrap().with_name(name.parse().ok()).with_file(file);
         upload.write(&bytes).unwrap();
-        let submitted = upload.finish().unwrap().submitted;
+        let sent = upload.finish().unwrap();
 
         let content = (Digest::of(&bytes), is_private);
         if self.repeats[at].insert(name.clone(), (content, sender)) == Some((content, sender)) {
-            assert_ne!(submitted, SubmitResult::New, "a repeat of {name} is delivered again");
+            let is_repeat = sent.repeated.is_some() || sent.submitted != SubmitResult::New;
+            assert!(is_repeat, "a repeat of {name} is taken for a new version");
         }
         self.promised[at].insert(name, content);
     }

@@ -79,6 +79,9 @@ struct SentBundleSchema {
     was: String,
     sender: String,
     to: String,
+    /// Id of the receipt that delivers an acknowledged bundle again, unless the peer still has it.
+    #[schema(nullable = false)]
+    repeat: Option<String>,
     /// True. Earlier releases omit it: they ignore the `Courier-` headers, and deliver equal bytes
     /// once, whatever their names.
     keeps_versions: bool,

@@ -12,13 +12,14 @@ use axum::response::{IntoResponse, Response};
 use compute_interface::body::{BodyPieces, CHUNK_BYTES};
 use compute_interface::problem::HttpProblem;
 use compute_interface::schema::BinarySchema;
+use data_encoding::BASE64;
 use tracing::{Instrument as _, Span};
 
-use super::{acknowledged, file_statement, number, parse, refusal_of};
+use super::{acknowledged, file_statement, number, parse, parsed, refusal_of};
 use crate::base::blocking::blocking;
 use crate::base::pace::Pace;
 use crate::key::Signature;
-use crate::wire::Delivery;
+use crate::wire::{Delivery, HELD_HEADER, REPEATS_HEADER};
 use crate::{Courier, DeliveryRefusal, IncomingPart, PartialLease, ReceivedPart};
 
 const OFFSET: HeaderName = HeaderName::from_static("upload-offset");
@@ -43,10 +44,16 @@ enum InterruptedDelivery {
     tag = "courier",
     params(
         ("Upload-Length" = u64, Header, description = "Length of the whole bundle in bytes."),
+        ("Courier-Repeats" = Option<String>, Header, nullable = false,
+            description = "Id of the acknowledged receipt that this delivery repeats."),
     ),
     responses(
         (status = 204, description = "The bundle's bytes up to `Upload-Offset` are on disk.",
-            headers(("Upload-Offset" = u64, description = "Number of bytes."))),
+            headers(
+                ("Upload-Offset" = u64, description = "Number of bytes."),
+                ("Courier-Held" = String, description = "This node's signed statement that it \
+                    still has the bundle of `Courier-Repeats`, in base64."),
+            )),
         (status = 403, description = "The carrier is not a peer of this node, or its signature \
             does not match."),
         (status = 409, description = "Another bundle was delivered under this id."),
@@ -63,13 +70,20 @@ pub async fn offset(
     headers: HeaderMap,
 ) -> Result<Response, HttpProblem> {
     let (delivery, signature) = parse(&headers, "upload-length")?;
-    let bytes = match find(&courier, &delivery, signature).await? {
-        InterruptedDelivery::Received(_) => delivery.bundle.bytes,
-        InterruptedDelivery::Open(lease) => {
-            blocking(move || courier.arrived_bytes(&lease)).await??
-        }
+    let repeated = match headers.contains_key(REPEATS_HEADER) {
+        true => Some(parsed(&headers, REPEATS_HEADER, "32 lowercase hexadecimal digits")?),
+        false => None,
     };
-    Ok(partial(bytes))
+    let lease = match find(&courier, &delivery, signature).await? {
+        InterruptedDelivery::Received(_) => return Ok(partial(delivery.bundle.bytes)),
+        InterruptedDelivery::Open(lease) => lease,
+    };
+    let respond = move || {
+        let held = repeated.map(|repeated| courier.answer_repeat(&delivery, repeated)).transpose()?;
+        let held = held.flatten().map(|signed| [(HELD_HEADER, BASE64.encode(&signed))]);
+        Ok::<_, DeliveryRefusal>((held, partial(courier.arrived_bytes(&lease)?)).into_response())
+    };
+    Ok(blocking(respond).await??)
 }
 
 /// Receives a part of a bundle.

@@ -11,7 +11,7 @@ use super::records::{
 };
 use super::tally::CourierTally;
 use super::{
-    BreakerRecord, Credit, CreditTotals, InboxConflicts, InboxDoubt, InboxFolder, InboxMark,
+    BreakerRecord, ContentSum, Credit, CreditTotals, InboxConflicts, InboxDoubt, InboxFolder, InboxMark,
     Received, storage,
 };
 use crate::digest::Digest;
@@ -19,7 +19,7 @@ use crate::key::NodeKey;
 use crate::proof::Blob;
 use crate::wire::{
     Acknowledgement, BundleName, BundleStatus, BundleVersion, CourierFileId, Delivery,
-    FileAttributes, Receipt, ReceiptState, STATUS_BYTES_MAX, SentVersion,
+    FileAttributes, HeldBundle, Receipt, ReceiptState, STATUS_BYTES_MAX, SentVersion,
 };
 
 const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/vectors/courier-records-");
@@ -227,6 +227,28 @@ fn the_records_of_the_inbox_keep_their_bytes() {
         line("conflicts", &InboxConflicts { count: 2, first: "a".into() }),
     ];
     compare("inbox-v1", &written.concat());
+}
+
+#[test]
+fn the_records_of_repeats_keep_their_bytes() {
+    let key = NodeKey::from_secret([2; 32]);
+    let carrier = NodeKey::from_secret([1; 32]).public();
+    let repeat = Delivery::of(&receipt(ReceiptState::Pending), key.public(), carrier);
+    let held = HeldBundle([8; 16].into());
+    let signed = held.sign(&repeat, 9, &key);
+    assert!(held.is_stated(&signed, &repeat));
+    assert!(!HeldBundle([9; 16].into()).is_stated(&signed, &repeat));
+    assert!(!held.is_stated(&signed, &Delivery { expires_ms: 5, ..repeat.clone() }));
+    assert!(!held.is_stated(&held.sign(&repeat, 9, &NodeKey::from_secret([3; 32])), &repeat));
+    let mut content = ContentSum::default();
+    content.add(&Digest::of(b"a"));
+    content.add(&Digest::of(b"b"));
+    let written = [
+        line("repeated", &held.0),
+        line("content", &content),
+        format!("held {}\n", HEXLOWER.encode(&signed)),
+    ];
+    compare("repeats-v1", &written.concat());
 }
 
 #[test]

@@ -286,6 +286,7 @@ impl CourierChange<'_> {
                 self.forget_received(&carrier, &id, &received)?;
                 self.remove_live(key, &received);
             }
+            self.remove(keys::pruned_content(&carrier, &id));
             self.remove(pair.0.to_vec());
         }
         Ok(())

@@ -4,6 +4,7 @@
 //! | key                      | value                                                          |
 //! |--------------------------|----------------------------------------------------------------|
 //! | `r` id                   | `Receipt`: pending or dead                                     |
+//! | `R` id                   | the acknowledged receipt that this one repeats                 |
 //! | `q` tag, due, id         | pending, for each destination in order of due time             |
 //! | `o` created, id          | pending, oldest first                                          |
 //! | `x` created, id          | dead, oldest first                                             |
@@ -14,6 +15,7 @@
 //! | `a` id                   | an acknowledgement that is not in the archive yet              |
 //! | `m` public key           | `CreditTotals`: credit earned with a destination               |
 //! | `i` carrier, id          | `Received`: a bundle that this carrier delivered               |
+//! | `I` carrier, id          | `ContentSum`: of a folder that was received whole, and pruned  |
 //! | `j` stored, carrier, id  | received, oldest first                                         |
 //! | `c` digest, carrier, id  | carriers that delivered a bundle which is still stored         |
 //! | `k` expires, carrier, id | received and dropped: the record is not needed after that time |
@@ -41,6 +43,7 @@ use crate::key::{KeyName, PublicKey};
 use crate::wire::{CourierFileId, Receipt, ReceiptId, Sender};
 
 pub const RECEIPT: u8 = b'r';
+pub const REPEATED: u8 = b'R';
 pub const QUEUE: u8 = b'q';
 pub const PENDING: u8 = b'o';
 pub const DEAD: u8 = b'x';
@@ -51,6 +54,7 @@ pub const LEDGER: u8 = b'l';
 pub const UNARCHIVED: u8 = b'a';
 pub const TOTALS: u8 = b'm';
 pub const RECEIVED: u8 = b'i';
+pub const PRUNED_CONTENT: u8 = b'I';
 pub const STORED: u8 = b'j';
 pub const DELIVERED: u8 = b'c';
 pub const DROPPED: u8 = b'k';
@@ -111,6 +115,10 @@ pub fn receipt(id: &ReceiptId) -> Vec<u8> {
     key(RECEIPT, &[id.as_bytes()])
 }
 
+pub fn repeated(id: &ReceiptId) -> Vec<u8> {
+    key(REPEATED, &[id.as_bytes()])
+}
+
 pub fn queue(tag: DestinationTag, due_ms: u64, id: &[u8; ReceiptId::BYTES]) -> Vec<u8> {
     key(QUEUE, &[&tag.0, &due_ms.to_be_bytes(), id])
 }
@@ -161,6 +169,10 @@ pub fn totals(destination: &PublicKey) -> Vec<u8> {
 
 pub fn received(carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {
     key(RECEIVED, &[carrier.as_bytes(), id.as_bytes()])
+}
+
+pub fn pruned_content(carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {
+    key(PRUNED_CONTENT, &[carrier.as_bytes(), id.as_bytes()])
 }
 
 pub fn unpublished(carrier: &PublicKey, id: &ReceiptId) -> Vec<u8> {

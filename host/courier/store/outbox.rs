@@ -53,6 +53,16 @@ impl CourierStore {
         bundle: WrittenFile,
         receipt: &Receipt,
     ) -> Result<SubmitResult, CourierStoreError> {
+        self.submit_as(bundle, receipt, None)
+    }
+
+    /// Does the same for a receipt that may repeat an acknowledged one.
+    pub(crate) fn submit_as(
+        &self,
+        bundle: WrittenFile,
+        receipt: &Receipt,
+        repeated: Option<ReceiptId>,
+    ) -> Result<SubmitResult, CourierStoreError> {
         let _no_gc = self.bundle_gc.read();
         if let Some(known) = self.known(&receipt.id)? {
             if let SubmitResult::Known(dead) = &known
@@ -76,6 +86,9 @@ impl CourierStore {
                 return Ok(SubmitResult::Credited(credit));
             }
             change.put_receipt(receipt, None);
+            if let Some(repeated) = &repeated {
+                change.put(keys::repeated(&receipt.id), repeated);
+            }
             change.mark(keys::needs(&receipt.bundle.blake3, &receipt.id));
             change.put_breaker_of(receipt)?;
             Ok(SubmitResult::New)
@@ -392,6 +405,7 @@ impl CourierChange<'_> {
     /// Removes the receipt and its index entries, but not the entry that its bundle is needed.
     pub(super) fn remove_receipt(&mut self, receipt: &Receipt) {
         self.remove_indices(receipt);
+        self.remove(keys::repeated(&receipt.id));
         self.remove_live(keys::receipt(&receipt.id), receipt);
     }
 

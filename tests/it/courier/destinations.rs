@@ -35,7 +35,8 @@ fn a_flush_merges_two_receipts_for_one_destination() {
     anna.send(b"pending", "alice");
     anna.run("peer default bob").output();
     let ran = anna.run("flush");
-    assert_eq!((ran.code, ran.stderr.matches("is merged into").count()), (0, 2), "{ran:?}");
+    let ended = [ran.stderr.matches("is merged into"), ran.stdout.matches("bob still has it")];
+    assert_eq!((ran.code, ended.map(Iterator::count)), (0, [1, 1]), "{ran:?}");
     assert_eq!((bob.count("courier_received"), anna.credit()), (2, (2, 2)));
     assert!(anna.files("bundles", "bundle").is_empty());
     anna.run("fsck").output();

@@ -96,5 +96,6 @@ fn equal_bundles_of_several_senders_are_stored_once() {
     let again = carrier.run("send bundle.bin alice");
     assert_eq!((again.code, again.stdout.trim_end()), (0, ids[0].as_str()));
     assert!(again.stderr.contains("acknowledged before"), "{again:?}");
-    assert_eq!(carrier.ids("--pending"), Vec::<String>::new());
+    carrier.run("flush").output();
+    assert_eq!((destination.received().len(), carrier.credit().0), (1, 3), "it was dropped there");
 }

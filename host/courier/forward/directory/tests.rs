@@ -36,6 +36,7 @@ fn outbound(bundle: &[u8], content: &[u8]) -> OutboundBundle {
         signature,
         name: None,
         version: None,
+        repeated: None,
         content: BundleContent::Bytes(content.to_vec().into()),
     }
 }

@@ -126,14 +126,7 @@ impl Exchange<'_> {
 
     /// Returns the number of bytes that the peer has on disk, or `None` if it cannot tell.
     async fn arrived_bytes(&self) -> Result<Option<u64>, ForwardError> {
-        let request =
-            self.request(Method::HEAD).header("upload-length", self.delivery.bundle.bytes);
-        let response = async { request.send().await.map_err(|error| self.peer.unreachable(error)) };
-        let response = self.complete(&BodyProgress::default(), 0, response).await?;
-        // A node or a proxy that is busy or fails now: the whole bundle would change nothing.
-        if matches!(response.status().as_u16(), 429 | 500 | 502..=504) {
-            return Err(self.peer.refusal(response).await);
-        }
+        let response = self.head(self.request(Method::HEAD), 0).await?;
         let offset = super::response::offset(response.headers());
         Ok(offset.filter(|offset| {
             response.status().is_success() && *offset <= self.delivery.bundle.bytes
