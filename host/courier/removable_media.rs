@@ -101,13 +101,28 @@ pub async fn import(
                     _ => import_group(courier, directory, vec![exported], reply).await?,
                 }
             }
-            Ok(_) => {}
+            Ok(other) => check_former_key(courier, &other.delivery)?.into_iter().for_each(&mut *reply),
             Err(error) => reply(problem(&error)),
         }
     }
     increments.sort_by_key(|(id, _)| *id);
     let increments = increments.into_iter().map(|(_, exported)| exported).collect();
     import_group(courier, directory, increments, reply).await
+}
+
+/// Reports a bundle that was exported for a former key of this node, and has not arrived.
+fn check_former_key(
+    courier: &Courier,
+    delivery: &Delivery,
+) -> Result<Option<CourierEvent>, CourierError> {
+    let id = delivery.receipt;
+    let is_missed = courier.is_former_key(&delivery.destination)
+        && courier.store.received(&delivery.carrier, &id)?.is_none();
+    let what = format!(
+        "the bundle of the receipt {id} is for a former key of this node; on its carrier, run `node \
+        courier peer follow FILE` with the rotation statement, and export it again"
+    );
+    Ok(is_missed.then_some(CourierEvent::Problem { what }))
 }
 
 /// Stores all these bundles before the first reply, so that each report has all of them.

@@ -103,8 +103,11 @@ impl Courier {
 
     /// Returns whether a bundle is sealed for a key whose secret this node has destroyed.
     pub(crate) fn is_for_former_key(&self, bundle: &WrittenFile) -> Result<bool, StorageError> {
-        let Some((header, _)) = open_sealed(bundle)? else { return Ok(false) };
-        let recipient = header.recipient();
-        Ok(*recipient != self.public_key() && self.keyring.statement(recipient).exists())
+        Ok(open_sealed(bundle)?.is_some_and(|(header, _)| self.is_former_key(header.recipient())))
+    }
+
+    /// An interrupted rotation leaves a statement about the present key.
+    pub(crate) fn is_former_key(&self, key: &PublicKey) -> bool {
+        *key != self.public_key() && self.keyring.statement(key).exists()
     }
 }

@@ -210,6 +210,26 @@ fn a_relay_learns_that_a_bundle_is_sealed_for_a_former_key() {
 }
 
 #[test]
+fn an_import_names_the_bundles_for_a_former_key() {
+    let (carrier, destination) = Side::pair("");
+    carrier.add_peer("bob", &destination.key(), "");
+    let stick = carrier.here.path("stick");
+    fs::create_dir(&stick).unwrap();
+    let import = || destination.run(&format!("import {}", stick.display()));
+    let [early, late] = ["early", "late"].map(|name| {
+        let id = carrier.send(SECRET, &format!("--name {name}"));
+        carrier.run("export stick").output();
+        if name == "early" {
+            import().output();
+        }
+        id
+    });
+    destination.here.run("key rotate").output();
+    let ran = import();
+    assert!(ran.code == 1 && ran.stderr.contains(&late) && !ran.stderr.contains(&early), "{ran:?}");
+}
+
+#[test]
 fn a_backup_opens_what_an_earlier_rotation_has_left_sealed() {
     let (carrier, destination, node) = pair();
     carrier.here.file("house.txt", SECRET);
