@@ -181,14 +181,14 @@ fn write_reply(
             "the increment {id} needs content that is not here; import the directory on its \
             carrier, which tells what to send"
         );
-        events.push(CourierEvent::Warning { what });
+        events.push(CourierEvent::Problem { what });
         return events;
     }
     match courier.inbox_problem(&delivery.carrier, &id) {
         Ok(None) => {}
         Ok(Some(reason)) => {
             let what = format!("the bundle {id} is stored, but not in the inbox: {reason}");
-            events.push(CourierEvent::Warning { what });
+            events.push(CourierEvent::Problem { what });
         }
         Err(error) => events.push(problem(&error)),
     }

@@ -4,11 +4,10 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::os::fd::AsFd as _;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use compute_interface::event_stream::FollowingFile;
-use compute_interface::terminal::print_error;
 
 use super::CourierNode;
 use super::changes::{ReadingEnd, SteadyFile};
@@ -77,6 +76,37 @@ pub fn check_names(sources: &[BundleSource]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Refuses a pattern that is written as a path from outside of its folder, as for tar. It would
+/// match nothing, and the files that it means would be sent.
+pub fn check_patterns(patterns: &[String], sources: &[BundleSource]) -> anyhow::Result<()> {
+    let without_dots = |path: &Path| -> PathBuf {
+        path.components().filter(|name| *name != Component::CurDir).collect()
+    };
+    for pattern in patterns {
+        let path = without_dots(Path::new(pattern));
+        let mut meant = pattern.starts_with("./").then_some(path.as_path());
+        for source in sources.iter().filter(|it| matches!(it.kind, BundleSourceKind::Folder)) {
+            for folder in [without_dots(&source.path), std::path::absolute(&source.path)?] {
+                // `app/cache` is right for the folder `app` if that has another `app`.
+                let inner = source.path.join(folder.strip_prefix("/").unwrap_or(&folder));
+                if let Ok(rest) = path.strip_prefix(&folder)
+                    && !(inner.exists() || rest.as_os_str().is_empty())
+                {
+                    meant = Some(rest);
+                }
+            }
+        }
+        if let Some(meant) = meant {
+            bail!(
+                "`--exclude {pattern}` matches nothing, because a pattern with a `/` starts inside \
+                the folder, as in its .gitignore; write `--exclude /{}`",
+                meant.display()
+            );
+        }
+    }
+    Ok(())
+}
+
 impl BundleSource {
     /// Checks that `path` can be read. `name` replaces its name.
     pub fn new(path: &Path, name: Option<BundleName>, nodes: &NodeFiles) -> anyhow::Result<Self> {
@@ -98,7 +128,7 @@ impl BundleSource {
             (BundleSourceKind::Folder, Some(name_of_folder(path, name)?))
         } else {
             open(path, nodes)?;
-            (BundleSourceKind::File, name.or_else(|| name_of(path)))
+            (BundleSourceKind::File, Some(name.map_or_else(|| name_of(path), Ok)?))
         };
         Ok(Self { path: path.to_owned(), name, kind })
     }
@@ -166,14 +196,7 @@ fn name_of_folder(path: &Path, name: Option<BundleName>) -> anyhow::Result<Bundl
     name.context("a bundle cannot have its name; add `--name NAME`")
 }
 
-/// Returns the name of a file. Prints a note if a bundle cannot have it.
-fn name_of(path: &Path) -> Option<BundleName> {
-    let name = path.file_name()?;
-    let named = name.to_str().and_then(|name| name.parse().ok());
-    if named.is_none() {
-        let note = "is sent without its name, which has control characters or is not UTF-8; to \
-                    name it, add `--name NAME`";
-        print_error("note", &format_args!("`{}` {note}", name.display()));
-    }
-    named
+fn name_of(path: &Path) -> anyhow::Result<BundleName> {
+    let name = path.file_name().and_then(|name| name.to_str()?.parse().ok());
+    name.context("its name has control characters or is not UTF-8; add `--name NAME`")
 }

@@ -128,17 +128,18 @@ fn an_import_fills_the_inbox_from_when_it_is_named() {
     fs::create_dir(alice.here.path("stick")).unwrap();
     let carry = |name: &str| {
         alice.here.file(name, name);
-        let id = alice.run(&format!("send {name}")).stdout;
+        alice.run(&format!("send {name}")).output();
         assert_eq!(alice.run("export stick").code, 0);
-        (id, bob.run(&format!("import {}", alice.here.path("stick").display())).stderr)
+        bob.run(&format!("import {}", alice.here.path("stick").display()))
     };
     carry("before");
     bob.configure(INBOX);
     let obstacle = bob.here.file("in", "");
-    assert!(carry("waits").1.contains("not in the inbox"));
+    let ran = carry("waits");
+    assert!(ran.code == 1 && ran.stderr.contains("not in the inbox"), "{ran:?}");
     fs::remove_file(obstacle).unwrap();
-    let (id, _) = carry("no\u{7}name");
-    assert_eq!(bob.names_at("in/alice"), [id.trim_end(), "waits"]);
+    carry("after");
+    assert_eq!(bob.names_at("in/alice"), ["after", "waits"]);
 }
 
 #[test]

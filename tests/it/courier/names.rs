@@ -50,21 +50,20 @@ fn a_file_keeps_its_name_on_each_node() {
 }
 
 #[test]
-fn a_name_that_is_no_file_name_is_left_out() {
+fn a_name_that_is_no_file_name_is_refused() {
     let side = Side::new();
     side.here.file("a\nb", "one");
-    let ran = send(&side, "a\nb", &[]);
-    assert!(ran.code == 0 && ran.stderr.contains("without its name"), "{ran:?}");
-    assert_eq!(names(&side, ""), [""]);
+    send(&side, "a\nb", &[]).is_error("add `--name NAME`");
+    send(&side, "a\nb", &["--name", "ab"]).output();
     side.here.file("c", "two");
     for name in ["../c", "a/b", "..", "", "a\nb"] {
         let ran = send(&side, "c", &["--name", name]);
         ran.is_error("the name of a bundle's file");
     }
     send(&side, "c", &["--name", "d e.txt"]).output();
-    assert_eq!(names(&side, ""), ["", "d e.txt"]);
+    assert_eq!(names(&side, ""), ["ab", "d e.txt"]);
     send(&side, "c", &[]).output();
-    assert_eq!(names(&side, ""), ["", "d e.txt", "c"]);
+    assert_eq!(names(&side, ""), ["ab", "d e.txt", "c"]);
 }
 
 /// Starts a node that knows one carrier, and returns the carrier's key.

@@ -155,6 +155,25 @@ fn a_wrong_argument_is_refused_before_anything_is_sent() {
 }
 
 #[test]
+fn an_exclusion_from_outside_of_the_folder_is_refused() {
+    let side = Side::new();
+    for name in ["site/.env", "app/app/cache"] {
+        side.here.file(name, name);
+    }
+    let absolute = side.here.path("site").canonicalize().unwrap().join(".env");
+    for pattern in ["site/.env", "./site/.env", "./.env", absolute.to_str().unwrap()] {
+        for folder in ["site", "./site/"] {
+            side.run(&format!("send {folder} --exclude {pattern}")).is_error("`--exclude /.env`");
+        }
+    }
+    assert_eq!(side.ids("").len(), 0);
+    for words in ["site --exclude /.env", "app --exclude app/cache"] {
+        let ran = side.run(&format!("send {words}"));
+        assert!(ran.code == 0 && ran.stderr.contains("excluded 1 file"), "{ran:?}");
+    }
+}
+
+#[test]
 fn the_advice_of_send_fits_the_situation() {
     let side = Side::new();
     side.here.file("a", "a");
