@@ -267,7 +267,8 @@ async fn receive_bundle(
 
 impl From<SentBundle> for CourierEvent {
     fn from(sent: SentBundle) -> Self {
-        let SentBundle { id, bytes, sender, to, submitted, repeated, replaces, repeats_folder } = sent;
+        let SentBundle { id, bytes, sender, to, submitted, repeated, replaces, repeats_folder } =
+            sent;
         let was = match submitted {
             SubmitResult::Known(receipt) if receipt.state == ReceiptState::Dead => SendStatus::Dead,
             _ if repeated.is_some() => SendStatus::Acknowledged,

@@ -427,7 +427,10 @@ impl<F: Forwarder> FlushRun<F> {
         let summary = &mut self.summary;
         let is_attempt = !matches!(
             outcome,
-            AttemptOutcome::Exported | AttemptOutcome::Merged { .. } | AttemptOutcome::Held { .. } | AttemptOutcome::Abandoned
+            AttemptOutcome::Exported
+                | AttemptOutcome::Merged { .. }
+                | AttemptOutcome::Held { .. }
+                | AttemptOutcome::Abandoned
         );
         summary.attempts += u64::from(is_attempt);
         match outcome {

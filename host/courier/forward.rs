@@ -14,7 +14,9 @@ pub use self::directory::{
 };
 pub use self::http::{HttpForwarder, HttpSetupError};
 use super::Peer;
-use super::wire::{Acknowledgement, BundleStatus, Delivery, NotAStatement, Receipt, ReceiptId, Statement};
+use super::wire::{
+    Acknowledgement, BundleStatus, Delivery, NotAStatement, Receipt, ReceiptId, Statement,
+};
 use crate::key::Signature;
 
 /// A transport for bundles.
@@ -59,7 +61,9 @@ pub enum BundleContent {
 pub enum ForwardOutcome {
     Acknowledged(SignedReply),
     /// Nothing was sent. The peer's key has signed that it has the bundle of the `repeated` receipt.
-    Held { repeated: ReceiptId },
+    Held {
+        repeated: ReceiptId,
+    },
     /// Exported. The acknowledgement returns by the same transport, and a later attempt finds it.
     Exported,
 }

@@ -20,7 +20,6 @@ struct LastVersion {
     sender: Sender,
     /// `None` if it is uncertain that the destination ends with this version.
     content: Option<Digest>,
-    is_delivered: bool,
 }
 
 /// The receipt that another one repeats.
@@ -58,18 +57,24 @@ impl Courier {
         let mut equal = last.filter(|last| !again && last.content == Some(version.content));
         let doubtful = self.doubtful_order(&version)?;
         equal.take_if(|equal| equal.order < doubtful);
-        // The destination may have lost it, or have a later version that this node has forgotten.
-        let repeated = equal.take_if(|equal| equal.is_delivered && equal.sender == receipt.sender);
-        version.order = match &equal {
-            Some(equal) => equal.order,
-            None => self.next_order(&version)?,
-        };
-        receipt.id = match equal {
-            Some(equal) if equal.sender == receipt.sender => equal.id,
-            _ => ReceiptId::of_version(&receipt.bundle, &receipt.sender, &version),
-        };
+        let mut repeated = None;
+        if let Some(equal) = equal {
+            version.order = equal.order;
+            let id = match equal.sender == receipt.sender {
+                true => equal.id,
+                false => ReceiptId::of_version(&receipt.bundle, &receipt.sender, &version),
+            };
+            if self.store.credit(&id)?.is_none() {
+                (receipt.id, receipt.version) = (id, Some(version));
+                return Ok(None);
+            }
+            repeated = Some(id);
+        }
+        // A repeat needs a new order too: the destination may have a version that is unknown here.
+        version.order = self.next_order(&version)?;
+        receipt.id = ReceiptId::of_version(&receipt.bundle, &receipt.sender, &version);
         receipt.version = Some(version);
-        Ok(repeated.map(|repeated| repeated.id))
+        Ok(repeated)
     }
 
     fn identify_without_name(
@@ -134,7 +139,6 @@ impl Courier {
                 order: version.order,
                 sender: receipt.sender,
                 content: is_certain.then_some(version.content),
-                is_delivered: false,
             }
         });
         let Some(key) = key else { return Ok(undelivered) };
@@ -143,7 +147,6 @@ impl Courier {
             order: file.rank.order,
             sender: file.sender,
             content: file.content,
-            is_delivered: true,
         });
         Ok(delivered.into_iter().chain(undelivered).max_by_key(|last| last.order))
     }

@@ -148,7 +148,8 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
                 return Ok(true);
             }
             let Ok(Some(content)) = self.copied_content(received) else { return Ok(false) };
-            if !self.arguments.dry_run && received.name.as_ref().is_some_and(BundleName::is_folder) {
+            if !self.arguments.dry_run && received.name.as_ref().is_some_and(BundleName::is_folder)
+            {
                 self.courier.store.note_pruned_content(carrier, id, content)?;
             }
             return Ok(true);

@@ -101,7 +101,9 @@ pub async fn import(
                     _ => import_group(courier, directory, vec![exported], reply).await?,
                 }
             }
-            Ok(other) => check_former_key(courier, &other.delivery)?.into_iter().for_each(&mut *reply),
+            Ok(other) => {
+                check_former_key(courier, &other.delivery)?.into_iter().for_each(&mut *reply)
+            }
             Err(error) => reply(problem(&error)),
         }
     }

@@ -10,12 +10,12 @@ use compute_folders::digest_at;
 use compute_interface::exclude::is_system_file;
 use parking_lot::Mutex;
 
+use super::Courier;
 use super::circuit_breaker::CircuitBreaker;
 use super::file_tree::walk;
 use super::quotas::QuotaError;
 use super::store::{ContentSum, CourierStoreError, Received};
 use super::wire::{Delivery, HeldBundle, Receipt, ReceiptId};
-use super::Courier;
 use crate::key::PublicKey;
 
 impl Courier {

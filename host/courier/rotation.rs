@@ -75,7 +75,8 @@ impl Courier {
         let path = self.store.received_path(&received.bundle);
         let Some(decrypted) = if_valid(&path, self.decrypt(&header, file)?)? else { return Ok(()) };
         // The id is also the name under which such a file is saved.
-        let name = decrypted.name.or_else(|| id.to_string().parse().ok()).context("it has no name")?;
+        let name =
+            decrypted.name.or_else(|| id.to_string().parse().ok()).context("it has no name")?;
         Ok(self.store.replace_sealed(carrier, id, decrypted.content, name)?)
     }
 

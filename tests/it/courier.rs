@@ -32,8 +32,9 @@ mod attacks;
 mod backoff;
 mod rewards;
 
+use std::fs::File;
 use std::io::{BufRead as _, BufReader};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::SystemTime;
 
@@ -128,6 +129,15 @@ impl Side {
     fn send(&self, bundle: &[u8], arguments: &str) -> String {
         self.here.file("bundle.bin", bundle);
         self.run(&format!("send bundle.bin {arguments}")).output().trim_end().to_owned()
+    }
+
+    /// Sends a file from standard input, which gives it no name, and returns the id.
+    #[track_caller]
+    fn send_input(&self, file: &Path, arguments: &str) -> String {
+        let words = ["courier", "send", "-"].into_iter().chain(arguments.split_whitespace());
+        let mut command = self.here.command(words);
+        command.stdin(File::open(file).unwrap());
+        Ran::of(command).output().trim_end().to_owned()
     }
 
     #[track_caller]

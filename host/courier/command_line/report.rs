@@ -57,7 +57,9 @@ impl SendReport {
         }
         if matches!(reply.sent, CourierEvent::Sent { to: None, .. }) {
             destination += match self.has_peers {
-                true => "; set one with `node courier peer default NAME`, or send it again with --to",
+                true => {
+                    "; set one with `node courier peer default NAME`, or send it again with --to"
+                }
                 false => FIRST_PEER,
             };
         }

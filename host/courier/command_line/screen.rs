@@ -56,7 +56,11 @@ impl Screen {
                 let template = "{bar:30} {pos}/{len} forwarded, {per_sec}, {elapsed}";
                 self.bar = Some(progress_bar(*pending, template));
             }
-            CourierEvent::Flush(FlushEvent::Forwarded { .. } | FlushEvent::Held { .. } | FlushEvent::Exported { .. }) => {
+            CourierEvent::Flush(
+                FlushEvent::Forwarded { .. }
+                | FlushEvent::Held { .. }
+                | FlushEvent::Exported { .. },
+            ) => {
                 self.bar.iter().for_each(|bar| bar.inc(1));
             }
             CourierEvent::Flushed(summary) if matches!(self.end, Ok(ExitStatus::Done)) => {

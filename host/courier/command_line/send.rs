@@ -16,7 +16,9 @@ use tokio::io::AsyncReadExt as _;
 use super::report::{NotSent, SendReport};
 use super::seal::{Seal, check_word_after_seal};
 use super::sender::sender_in;
-use super::source::{BundleSource, SourceReading, cannot_read, check_names, check_patterns, is_stdin};
+use super::source::{
+    BundleSource, SourceReading, cannot_read, check_names, check_patterns, is_stdin,
+};
 use super::{CourierNode, NO_REPLY, remote};
 use crate::args::{CourierCommand, SendArguments};
 use crate::base::node_files::NodeFiles;

@@ -110,7 +110,9 @@ fn flush(event: &FlushEvent) -> Table {
         FlushEvent::Forwarded { id, to, credit, .. } => {
             Table::Line(format!("{id}  forwarded to {to}, {credit} credited"))
         }
-        FlushEvent::Held { repeated, to, .. } => Table::Line(format!("{repeated}  {to} still has it")),
+        FlushEvent::Held { repeated, to, .. } => {
+            Table::Line(format!("{repeated}  {to} still has it"))
+        }
         FlushEvent::Exported { id, to, bytes } => {
             Table::Line(format!("{id}  {} for {to}", HumanBytes(*bytes)))
         }

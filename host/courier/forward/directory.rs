@@ -109,7 +109,11 @@ impl Forwarder for DirectoryForwarder {
     }
 }
 
-fn export(directory: &Path, outbound: OutboundBundle, mode: u32) -> Result<ForwardOutcome, ReadFault> {
+fn export(
+    directory: &Path,
+    outbound: OutboundBundle,
+    mode: u32,
+) -> Result<ForwardOutcome, ReadFault> {
     let OutboundBundle { delivery, signature, name: signed_name, version, content, .. } = outbound;
     let name = ExportName::of(&delivery);
     // An invalid acknowledgement is ignored, because anybody can write to the directory.
@@ -288,7 +292,9 @@ impl ExportedBundle {
     /// Opens the bundle and checks its length. The caller must check its digest.
     pub fn open_bundle(&self) -> Result<File, DirectoryError> {
         let file = open(&self.bundle).map_err(|error| match error {
-            DirectoryError::Io { path, cause } if cause.kind() == io::ErrorKind::PermissionDenied => {
+            DirectoryError::Io { path, cause }
+                if cause.kind() == io::ErrorKind::PermissionDenied =>
+            {
                 DirectoryError::Private { path }
             }
             other => other,

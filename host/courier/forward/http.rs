@@ -34,7 +34,9 @@ use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, Out
 use crate::base::pace::Pace;
 use crate::key::{NodeKey, PublicKey, Signature};
 use crate::sealed::{ACCEPTS_HEADER, SEALED_NAME};
-use crate::wire::{Delivery, HELD_HEADER, HeldBundle, JoinRequest, REPEATS_HEADER, ReceiptId, statement_in};
+use crate::wire::{
+    Delivery, HELD_HEADER, HeldBundle, JoinRequest, REPEATS_HEADER, ReceiptId, statement_in,
+};
 
 /// Time limit to ask a peer what it accepts. The caller can continue without a response.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -79,7 +79,8 @@ pub async fn offset(
         InterruptedDelivery::Open(lease) => lease,
     };
     let respond = move || {
-        let held = repeated.map(|repeated| courier.answer_repeat(&delivery, repeated)).transpose()?;
+        let held =
+            repeated.map(|repeated| courier.answer_repeat(&delivery, repeated)).transpose()?;
         let held = held.flatten().map(|signed| [(HELD_HEADER, BASE64.encode(&signed))]);
         Ok::<_, DeliveryRefusal>((held, partial(courier.arrived_bytes(&lease)?)).into_response())
     };

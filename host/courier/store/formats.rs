@@ -11,8 +11,8 @@ use super::records::{
 };
 use super::tally::CourierTally;
 use super::{
-    BreakerRecord, ContentSum, Credit, CreditTotals, InboxConflicts, InboxDoubt, InboxFolder, InboxMark,
-    Received, storage,
+    BreakerRecord, ContentSum, Credit, CreditTotals, InboxConflicts, InboxDoubt, InboxFolder,
+    InboxMark, Received, storage,
 };
 use crate::digest::Digest;
 use crate::key::NodeKey;

@@ -153,10 +153,8 @@ fn a_receipt_is_dropped_before_a_received_bundle_of_its_id() {
     let (first, second, _node) = super::pair();
     second.add_peer("bob", &Side::new().key(), "");
     // Only a bundle without a name has the same id on each carrier.
-    let [id, same] = [&first, &second].map(|side| {
-        side.here.file("no\nname", "a bundle");
-        side.here.node(["courier", "send", "no\nname", "alice", "--to", "bob"]).stdout
-    });
+    let send = |side: &Side| side.send_input(&side.here.file("file", "a bundle"), "alice --to bob");
+    let [id, same] = [&first, &second].map(send);
     assert_eq!(id, same);
     first.run("flush").output();
     for received in [1, 0] {

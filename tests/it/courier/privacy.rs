@@ -1,10 +1,15 @@
 //! Private files stay private: on a medium, in the inbox, and after `save`.
 
-use std::fs::{self, File};
+use std::fs;
+use std::path::PathBuf;
 
 use super::Side;
 use super::sending::{mode_and_time, set};
-use crate::support::Ran;
+
+fn exported(carrier: &Side, id: &str) -> PathBuf {
+    let mut paths = carrier.here.path("stick").read_dir().unwrap().map(|it| it.unwrap().path());
+    paths.find(|path| path.to_str().unwrap().ends_with(&format!("{id}.bundle"))).unwrap()
+}
 
 #[test]
 fn only_a_bundle_with_private_files_is_exported_private() {
@@ -31,10 +36,9 @@ fn only_a_bundle_with_private_files_is_exported_private() {
     ] {
         expected.push((words, carrier.json(&format!("send {words}")).remove(0), mode));
     }
-    carrier.run("export stick").output();
-    let short = &carrier.key()[..16];
+    assert_eq!(carrier.run("export stick").code, 0);
     for (words, sent, mode) in expected {
-        let bundle = here.path(format!("stick/{short}-{}.bundle", sent["id"].as_str().unwrap()));
+        let bundle = exported(&carrier, sent["id"].as_str().unwrap());
         assert_eq!(mode_and_time(&bundle).0, mode, "{words}");
     }
 }
@@ -46,21 +50,15 @@ fn a_private_file_on_standard_input_arrives_private() {
     destination.configure("inbox = '../in'");
     let secret = carrier.here.file("secret", "a secret");
     set(&secret, 0o600, 1_000);
-    let send = |options: &[&str]| {
-        let mut command = carrier.here.command(["courier", "send", "-"].iter().chain(options));
-        command.stdin(File::open(&secret).unwrap());
-        Ran::of(command).output().trim_end().to_owned()
-    };
-    let (unnamed, named) = (send(&[]), send(&["--name", "key"]));
+    let [unnamed, named] = ["", "--name key"].map(|words| carrier.send_input(&secret, words));
     let stick = carrier.here.path("stick");
     fs::create_dir(&stick).unwrap();
     carrier.run("export stick").output();
     destination.run(&format!("import {}", stick.display())).output();
     for (id, name) in [(&unnamed, unnamed.as_str()), (&named, "key")] {
         destination.run(&format!("save {id}")).output();
-        let exported = stick.join(format!("{}-{id}.bundle", &carrier.key()[..16]));
         let published = destination.here.path(format!("in/alice/{name}"));
-        for copy in [exported, published, destination.here.path(name)] {
+        for copy in [exported(&carrier, id), published, destination.here.path(name)] {
             assert_eq!(mode_and_time(&copy).0, 0o600, "{}", copy.display());
         }
     }

@@ -1,10 +1,10 @@
 //! A repeated `send`: the bundle travels again only if the receiver no longer has it.
 
-use std::fs::{self, File};
+use std::fs;
 
 use super::proxy::{Fault, Proxy};
 use super::{Side, pair};
-use crate::support::{Message, Ran, TestNode, noise};
+use crate::support::{Message, TestNode, noise};
 
 const SEND: &str = "send --files small large site";
 const FILES: [&str; 3] = ["small", "large", "site/page"];
@@ -25,7 +25,7 @@ fn delivered() -> (Side, Side, TestNode) {
 /// Sends all files, and returns the number of bundles that have travelled.
 #[track_caller]
 fn forwarded(carrier: &Side) -> usize {
-    carrier.run(SEND).output();
+    assert_eq!(carrier.run(SEND).code, 0);
     carrier.run("flush").output().matches("forwarded to bob").count()
 }
 
@@ -64,7 +64,7 @@ fn a_repeat_needs_no_network_until_the_flush() {
     first.sort();
     assert_eq!(node.stop(), 0);
     for _ in 0..2 {
-        let mut ids: Vec<_> = carrier.run(SEND).output().lines().map(str::to_owned).collect();
+        let mut ids: Vec<_> = carrier.run(SEND).stdout.lines().map(str::to_owned).collect();
         ids.sort();
         assert_eq!((&ids, carrier.ids("--pending").len()), (&first, 3));
     }
@@ -96,24 +96,20 @@ fn a_repeat_travels_without_a_valid_answer() {
 fn a_repeat_without_a_name_is_asked_for_too() {
     let (carrier, destination, _node) = pair();
     let file = carrier.here.file("file", "unnamed");
-    let send = |options: &[&str]| {
-        let mut command = carrier.here.command(["courier", "send", "-"].iter().chain(options));
-        command.stdin(File::open(&file).unwrap());
-        Ran::of(command).output()
-    };
+    let send = |words| carrier.send_input(&file, words);
     let stored = || {
         carrier.run("flush").output();
         destination.received().len()
     };
-    let first = send(&[]);
-    assert_eq!((stored(), send(&[]), stored()), (1, first.clone(), 1));
+    let first = send("");
+    assert_eq!((stored(), send(""), stored()), (1, first.clone(), 1));
     destination.run(&format!("drop {first}")).output();
     for _ in 0..2 {
-        send(&[]);
+        send("");
         assert_eq!(stored(), 1);
     }
-    send(&[]);
-    send(&["--again"]);
+    send("");
+    send("--again");
     assert_eq!(stored(), 2);
 }
 

@@ -66,8 +66,8 @@ fn a_received_bundle_is_saved_under_its_name() {
 #[test]
 fn a_bundle_without_a_name_is_saved_under_its_id() {
     let (carrier, destination, _node) = pair();
-    carrier.here.file("a\u{7}", "bundle");
-    let id = deliver(&carrier, "a\u{7}");
+    let id = carrier.send_input(&carrier.here.file("file", "bundle"), "");
+    carrier.run("flush").output();
     assert_eq!(destination.run(&format!("save {id}")).output(), format!("{id}\n"));
     assert_eq!(fs::read(destination.here.path(&id)).unwrap(), b"bundle");
     destination.run(&format!("drop {id}")).output();
@@ -163,7 +163,7 @@ fn a_folder_that_cannot_arrive_whole_is_not_sent() {
     }
     assert_eq!((side.ids("").len(), side.files("bundles", "").len()), (0, 0));
     let ran = Side::with("").run("send . alice");
-    ran.is_error("the files of a node never enter");
+    ran.is_error("never enters a bundle");
 }
 
 /// An entry of an archive: its type, its path, and its target or content.

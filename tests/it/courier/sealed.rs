@@ -149,7 +149,7 @@ fn sealed_bundles_stay_readable_after_a_rotation() {
         let (carrier, destination, node) = pair();
         carrier.here.file("house.txt", SECRET);
         carrier.here.file("plans/roof.txt", SECRET);
-        let ids = carrier.run("send --files house.txt plans --seal").output();
+        let ids = carrier.run("send --files house.txt plans --seal").stdout;
         carrier.run("flush").output();
         let node = is_serving.then_some(node);
         let sealed = ["bundle", "receipts"].map(|it| destination.files("received", it)).concat();

@@ -114,7 +114,7 @@ fn a_sender_that_may_be_a_file_or_a_peer_is_refused() {
     for (words, remedy) in [
         ("b in ./b in/", "--files"),
         (&peers, "--to carol"),
-        ("bob: me@host:in courier://host:7701", "--to PEER"),
+        ("bob: me@host:in host:7701", "--to PEER"),
         ("studio", "--on studio"),
         ("b.cvs *.txt in/missing -", "does not exist"),
     ] {

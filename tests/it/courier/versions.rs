@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::proxy::{Fault, Proxy};
 use super::{Side, pair};
-use crate::support::{Message, Ran, wait_until};
+use crate::support::{Message, wait_until};
 
 /// Returns the content of the newest version of each file.
 #[track_caller]
@@ -62,9 +62,9 @@ fn equal_bytes_arrive_under_each_name_and_are_credited_once() {
 fn a_peer_is_known_by_its_key() {
     let (carrier, destination, node) = pair();
     let without_name = |to: &str| {
-        let mut command = carrier.here.command(["courier", "send", "-", "--json", "--to", to]);
-        command.stdin(std::fs::File::open(carrier.here.file("input", "unnamed")).unwrap());
-        Ran::of(command).json()[0]["was"].clone()
+        let input = carrier.here.file("input", "unnamed");
+        let line = carrier.send_input(&input, &format!("--json --to {to}"));
+        serde_json::from_str::<serde_json::Value>(&line).unwrap()["was"].clone()
     };
     assert_eq!(without_name("bob"), "new");
     let delivered = deliver(&carrier, "A");
