@@ -157,8 +157,8 @@ impl CourierCommand {
 #[derive(Args, Clone, Serialize, Deserialize)]
 pub struct SendArguments {
     /// The files or folders to send, or `-` for standard input; of exactly two words, the second is
-    /// the sender, unless --files, --sender or --on is given; it is refused if it may be a file or a
-    /// destination
+    /// the sender, unless --files, --sender or --on is given; it is refused if it may be a file or
+    /// a destination
     #[arg(value_name = "FILE", required = true)]
     #[serde(skip)]
     pub paths: Vec<PathBuf>,

@@ -60,7 +60,7 @@ pub enum BundleContent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForwardOutcome {
     Acknowledged(SignedReply),
-    /// Nothing was sent. The peer's key has signed that it has the bundle of the `repeated` receipt.
+    /// Nothing was sent. The peer has signed that it still has the bundle of the `repeated` receipt.
     Held {
         repeated: ReceiptId,
     },

@@ -36,7 +36,8 @@ impl Courier {
     }
 
     /// Sets the id of a new receipt, and the order of its version. Unless it is to be sent `again`,
-    /// a repeat of a waiting receipt gets that id. Returns the acknowledged receipt that it repeats.
+    /// a repeat of a waiting receipt gets that id. Returns the acknowledged receipt that it
+    /// repeats.
     pub(crate) fn identify(
         &self,
         receipt: &mut Receipt,
@@ -184,8 +185,8 @@ impl Courier {
         Ok(is_twin.then_some(twin.id))
     }
 
-    /// Returns the receipt that `receipt` repeats for the peer `to`. If that one waits too, `receipt`
-    /// is removed, which is possible only if it was not sent to this peer's key.
+    /// Returns the receipt that `receipt` repeats for the peer `to`. If that one waits too,
+    /// `receipt` is removed, which is possible only if it was not sent to this peer's key.
     pub(crate) fn find_repeated(
         &self,
         receipt: &Receipt,

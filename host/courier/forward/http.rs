@@ -145,8 +145,8 @@ struct Exchange<'a> {
 }
 
 impl Exchange<'_> {
-    /// Asks whether the peer still has the bundle of an earlier receipt. A node of 0.7.0 ignores the
-    /// question.
+    /// Asks whether the peer still has the bundle of an earlier receipt. A node of 0.7.0 ignores
+    /// the question.
     async fn is_held(&self, repeated: ReceiptId) -> Result<bool, ForwardError> {
         let request = self.request(Method::HEAD).header(REPEATS_HEADER, repeated.to_string());
         // The peer reads its copy first, so it gets as much time as for a delivery.

@@ -1,6 +1,6 @@
-//! The answer to a repeat: the destination still has the bytes of an earlier delivery, as the newest
-//! version of their file. It is a [`Statement`] about the delivery of the repeat that begins with
-//! `COURHELD`, for the purpose `compute-host courier held v1`:
+//! The answer to a repeat: the destination still has the bytes of an earlier delivery, as the
+//! newest version of their file. It is a [`Statement`] about the delivery of the repeat that begins
+//! with `COURHELD`, for the purpose `compute-host courier held v1`:
 //!
 //! | field   | type     |                                    |
 //! |---------|----------|------------------------------------|
