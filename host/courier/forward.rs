@@ -60,7 +60,7 @@ pub enum BundleContent {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ForwardOutcome {
     Acknowledged(SignedReply),
-    /// Nothing was sent. The peer has signed that it still has the bundle of the `repeated` receipt.
+    /// Not sent: the peer has signed that it still has the bundle of the `repeated` receipt.
     Held {
         repeated: ReceiptId,
     },

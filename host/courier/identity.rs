@@ -24,7 +24,7 @@ struct LastVersion {
 
 /// The receipt that another one repeats.
 pub enum RepeatedReceipt {
-    /// It is pending or dead, and has taken the place of the other one.
+    /// A pending or dead receipt, which has taken the place of the other one.
     Merged(ReceiptId),
     Acknowledged(ReceiptId),
 }

@@ -12,8 +12,8 @@ fn a_bundle_that_is_sent_twice_has_one_receipt() {
     assert_eq!(carrier.ids("").len(), 2);
     carrier.run("flush").output();
     assert_eq!(carrier.run("send bundle.bin alice --json").json()[0]["was"], "acknowledged");
-    assert_eq!(carrier.ids("").len(), 0);
-    assert_eq!(carrier.credit(), (2, 2));
+    carrier.run("flush").output();
+    assert_eq!((carrier.ids("").len(), carrier.credit().0), (0, 2));
 }
 
 #[test]

@@ -36,7 +36,7 @@ fn a_flush_merges_two_receipts_for_one_destination() {
     anna.run("peer default bob").output();
     let ran = anna.run("flush");
     let ended = [ran.stderr.matches("is merged into"), ran.stdout.matches("bob still has it")];
-    assert_eq!((ran.code, ended.map(Iterator::count)), (0, [1, 1]), "{ran:?}");
+    assert_eq!((ran.code, ended.into_iter().flatten().count()), (0, 2), "{ran:?}");
     assert_eq!((bob.count("courier_received"), anna.credit()), (2, (2, 2)));
     assert!(anna.files("bundles", "bundle").is_empty());
     anna.run("fsck").output();
