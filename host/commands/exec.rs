@@ -16,7 +16,7 @@ use anyhow::Context as _;
 use self::changes::{ChangesArchive, GuestChange};
 use self::job::ProcessJob;
 pub use self::options::{EXEC_EXAMPLES, ExecArgs};
-use self::preview::{PreviewSlot, ShownRun};
+use self::preview::{FinishedExec, PreviewSlot};
 use self::save::SavedResult;
 use self::streams::StreamPrinter;
 use self::write::CheckedChanges;
@@ -83,7 +83,7 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let changes = result.changes(&job.project)?;
     let code = exit_code(args, &answer.result);
     let proof = &answer.result.proof;
-    let run = ShownRun { project: &job.project, proof, archive: &result, changes: &changes };
+    let run = FinishedExec { project: &job.project, proof, archive: &result, changes: &changes };
     match (&slot, &preview) {
         (_, Some(preview)) => preview.check_run(&run)?,
         (Some(slot), _) if !args.write && shows_changes(args, &run) => slot.record(&run)?,
@@ -113,7 +113,7 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
 }
 
 /// Returns whether a run without `--write` tells what that option would do.
-fn shows_changes(args: &ExecArgs, run: &ShownRun<'_>) -> bool {
+fn shows_changes(args: &ExecArgs, run: &FinishedExec<'_>) -> bool {
     let has_exited = matches!(run.proof.outcome(), Outcome::Done | Outcome::Failed(_));
     has_exited && (args.diff || run.changes.iter().any(GuestChange::differs))
 }

@@ -119,8 +119,8 @@ fn git_directory(root: &Path) -> Option<PathBuf> {
     Some(root.join(text_of(&git)?.strip_prefix("gitdir:")?.trim()))
 }
 
-/// Returns whether git's index has a file below the canonical `top`; see gitformat-index(5). Version
-/// 4 omits the prefix that a name shares with the previous one, so there only `end` is searched.
+/// Returns whether git's index has a file below the canonical `top`; see gitformat-index(5).
+/// Version 4 omits the prefix that a name shares with the previous one, so only `end` counts there.
 pub fn tracks(top: &Path, file: &Path, end: &str) -> Option<bool> {
     let (root, git) = top.ancestors().find_map(|it| Some((it, git_directory(it)?)))?;
     let name = file.strip_prefix(root).ok()?.as_os_str().as_encoded_bytes();

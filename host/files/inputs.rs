@@ -186,6 +186,10 @@ impl InputFilter {
             // The code that reads the tree reports an error.
             drop(list(tree, &mut excludes, &mut LeftOut::default()));
         }
+        let folders = named.iter().chain(&self.trees).filter(|path| path.is_dir());
+        if !self.exclude.is_empty() {
+            walk.patterns.check_unmatched(&Vec::from_iter(folders.map(PathBuf::as_path)))?;
+        }
         walk.list.forget_named(named);
         let subject = match named {
             [only] => format!("`{}`", only.display()),

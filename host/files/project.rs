@@ -155,6 +155,11 @@ impl Project {
         usual.context("there is always a filter")?
     }
 
+    /// Refuses a pattern that names a file of the tree by another path than a pattern needs.
+    pub fn check_patterns(&self, directories: &[GuestDirectory]) -> anyhow::Result<()> {
+        self.patterns.check_unmatched(&Vec::from_iter(directories.iter().map(|it| &*it.host)))
+    }
+
     /// Tells of the entries that the user cannot expect to be missing, and of idle patterns.
     pub fn print_notes(&self) {
         let LeftOut { special, unnamed, .. } = &self.left_out;

@@ -34,8 +34,8 @@ impl TreeFilter {
     }
 
     /// Returns the filter for the `root` of a run. An excluded input must not reach the guest
-    /// through a root that overlaps the inputs. In another root, such as a library, a match may be a
-    /// coincidence, and is refused. If all inputs are pipes, the patterns can only mean the root.
+    /// through a root that overlaps the inputs. In another root, such as a library, a match may be
+    /// a coincidence, and is refused. If all inputs are pipes, the patterns can only mean the root.
     #[must_use]
     pub fn for_root(self, root: &Path, inputs: &[PathBuf]) -> Self {
         let root = root.canonicalize().unwrap_or_default();

@@ -5,13 +5,15 @@ use std::cell::Cell;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use compute_layout::paths::is_of_system;
 use ignore::gitignore::{Gitignore, GitignoreBuilder};
 use rustix::fs::{Access, AtFlags, CWD};
 use rustix::io::Errno;
 
 pub const UNREADABLE_REMEDY: &str = "make it readable, or leave it out with --exclude";
+
+const ANCHOR_RULE: &str = "a pattern with a `/` starts inside the folder, as in its .gitignore";
 
 /// Returns whether a system has made the entry at `path`, and not its user.
 ///
@@ -85,16 +87,46 @@ impl ExcludePatterns {
         if self.0.is_empty() || path == Path::new("-") || !is_in_list && path.is_dir() {
             return false;
         }
-        let path: PathBuf = path.components().filter(|it| *it != Component::CurDir).collect();
+        let path = without_dots(path);
         let is_below = path.components().all(|it| matches!(it, Component::Normal(_)));
         let paths = path.ancestors().take(if is_below { usize::MAX } else { 1 });
         paths.filter(|it| it.file_name().is_some()).any(|it| self.excludes(it, it.is_dir()))
     }
 
+    /// Refuses a pattern that has matched nothing so far, and is written as a path from outside of
+    /// one of the folders, as for tar. The files that it means would not be left out.
+    pub fn check_unmatched(&self, folders: &[&Path]) -> anyhow::Result<()> {
+        for ExcludePattern { text, .. } in self.0.iter().filter(|it| !it.has_matched.get()) {
+            let path = without_dots(Path::new(text));
+            let mut meant = text.starts_with("./").then_some(path.as_path());
+            for folder in folders {
+                for prefix in [without_dots(folder), std::path::absolute(folder)?] {
+                    // `app/cache` is right for the folder `app` if that has another `app`.
+                    let inner = folder.join(prefix.strip_prefix("/").unwrap_or(&prefix));
+                    if let Ok(rest) = path.strip_prefix(&prefix)
+                        && !(inner.exists() || rest.as_os_str().is_empty())
+                    {
+                        meant = Some(rest);
+                    }
+                }
+            }
+            if let Some(meant) = meant {
+                let meant = meant.display();
+                bail!(
+                    "`--exclude {text}` matches nothing; {ANCHOR_RULE}; write `--exclude /{meant}`"
+                );
+            }
+        }
+        Ok(())
+    }
+
     /// Returns a warning for each pattern that has matched nothing so far.
     pub fn warnings(&self) -> impl Iterator<Item = String> {
-        let rule = "a pattern with a `/` starts inside the folder, as in its .gitignore";
         let unmatched = self.0.iter().filter(|it| !it.has_matched.get());
-        unmatched.map(move |it| format!("`--exclude {}` matches nothing; {rule}", it.text))
+        unmatched.map(|it| format!("`--exclude {}` matches nothing; {ANCHOR_RULE}", it.text))
     }
+}
+
+fn without_dots(path: &Path) -> PathBuf {
+    path.components().filter(|name| *name != Component::CurDir).collect()
 }

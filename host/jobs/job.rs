@@ -93,6 +93,7 @@ pub struct RunOptions {
     pub priority: Priority,
     /// The settings of the job that were drawn for this request. An earlier result with other
     /// values serves as well, if its guest has not read them.
+    #[doc(hidden)]
     pub unpinned: SeedAndTime,
 }
 

@@ -25,6 +25,7 @@ pub struct Execution {
     pub usage: Usage,
     /// Whether the guest has read random bytes, and the real time. Otherwise it does the same
     /// with each seed, or at each time.
+    #[doc(hidden)]
     pub has_read: SeedAndTime,
     /// Present if the caller requested it, and the guest ran in this process.
     pub trace: Option<Trace>,

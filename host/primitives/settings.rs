@@ -60,6 +60,7 @@ pub struct WorldSettings {
 }
 
 /// A selection among the seed and the start time of a run.
+#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SeedAndTime {
     /// Whether the seed is selected.

@@ -29,7 +29,7 @@ pub fn replay_key(job: &Job, unpinned: SeedAndTime) -> Digest {
 }
 
 impl RunnerCore {
-    /// Returns the request for `input`, with the seed and the time of a result that can be replayed.
+    /// Returns the request for `input`, with the seed and time of a result that can be replayed.
     pub fn for_replay(
         &self,
         request: &Arc<RunRequest>,

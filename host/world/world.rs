@@ -62,6 +62,7 @@ pub struct WorldStart {
     /// The digest of the job, which [`WorldSettings::seed`] replaces.
     pub random_key: Option<Digest>,
     /// The settings that are new for each run, so that no snapshot may depend on them.
+    #[doc(hidden)]
     pub unpinned: SeedAndTime,
 }
 

@@ -26,6 +26,7 @@ mod lies;
 mod mapped;
 mod scarce;
 mod snapshots;
+mod unpinned;
 mod stored;
 mod input_names;
 

@@ -42,6 +42,7 @@ impl ProcessJob {
         let guest = guest::find(&module, &session.node.modules()?)?.into();
         let filter = TreeFilter::new(args.exclude.clone(), args.out.clone());
         let project = Project::read(&args.directories, &filter)?;
+        project.check_patterns(&args.directories)?;
         project.print_notes();
 
         let mut spool = Spool::default();

@@ -42,7 +42,7 @@ pub struct PreviewSlot {
 }
 
 /// A finished run, with the changes of its guest.
-pub struct ShownRun<'a> {
+pub struct FinishedExec<'a> {
     pub project: &'a Project,
     pub proof: &'a SliceProof,
     pub archive: &'a ChangesArchive<'a>,
@@ -77,7 +77,7 @@ impl PreviewSlot {
     }
 
     /// Makes `run` the last preview of the command.
-    pub fn record(&self, run: &ShownRun<'_>) -> anyhow::Result<()> {
+    pub fn record(&self, run: &FinishedExec<'_>) -> anyhow::Result<()> {
         let record = postcard::to_allocvec(&Preview::of(run)?)?;
         let store = || {
             let directory = self.path.parent().unwrap_or(&self.path);
@@ -123,7 +123,7 @@ impl PreviewSlot {
 }
 
 impl Preview {
-    fn of(run: &ShownRun<'_>) -> anyhow::Result<Self> {
+    fn of(run: &FinishedExec<'_>) -> anyhow::Result<Self> {
         let job = run.proof.job();
         let scripts = assets_of(job).filter(|(name, _)| *name != ROOT_TREE).map(|(_, it)| it);
         let program = (job.module, Vec::from_iter(scripts), job.world.environment, job.input);
@@ -161,7 +161,7 @@ impl Preview {
     }
 
     /// Refuses a run that differs from the preview.
-    pub fn check_run(&self, run: &ShownRun<'_>) -> anyhow::Result<()> {
+    pub fn check_run(&self, run: &FinishedExec<'_>) -> anyhow::Result<()> {
         let Self { program, result, .. } = Self::of(run)?;
         if program != self.program {
             bail!(refusal("the program, a variable or standard input changed"));
@@ -171,7 +171,7 @@ impl Preview {
     }
 }
 
-impl ShownRun<'_> {
+impl FinishedExec<'_> {
     /// The digest of the output would not do: it lacks the former files, and has times.
     fn digest(&self) -> Digest {
         let mut hasher = Hasher::default();

@@ -23,7 +23,7 @@ pub struct DisclosureArgs {
     /// Omit the job's environment variables; the recipient must name them
     #[arg(long)]
     without_env: bool,
-    /// Include the files of a tree or a session that are private, lie in `.git`, or that git ignores
+    /// Include the files of a tree or session that are private, lie in `.git`, or that git ignores
     #[arg(long)]
     pub with_sensitive: bool,
 }

@@ -24,7 +24,8 @@ use compute_interface::exclude::{ExcludePatterns, UNREADABLE_REMEDY, is_system_f
 const CONTENT_DOMAIN: &str = "compute-host courier folder v1";
 
 /// Replaces the error of [`NodeFiles::check`] for an entry, which the user has not named.
-pub const OF_A_NODE: &str = "it is the data or a secret of a node, which never enters a bundle; leave it out with --exclude";
+pub const OF_A_NODE: &str = "it is the data or a secret of a node, which never enters a bundle; \
+    leave it out with --exclude";
 
 /// A folder that is to be packed under `name`, without system files.
 pub struct FolderToPack<'a> {

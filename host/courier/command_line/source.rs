@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::os::fd::AsFd as _;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use compute_interface::event_stream::FollowingFile;
@@ -76,35 +76,10 @@ pub fn check_names(sources: &[BundleSource]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Refuses a pattern that is written as a path from outside of its folder, as for tar. It would
-/// match nothing, and the files that it means would be sent.
-pub fn check_patterns(patterns: &[String], sources: &[BundleSource]) -> anyhow::Result<()> {
-    let without_dots = |path: &Path| -> PathBuf {
-        path.components().filter(|name| *name != Component::CurDir).collect()
-    };
-    for pattern in patterns {
-        let path = without_dots(Path::new(pattern));
-        let mut meant = pattern.starts_with("./").then_some(path.as_path());
-        for source in sources.iter().filter(|it| matches!(it.kind, BundleSourceKind::Folder)) {
-            for folder in [without_dots(&source.path), std::path::absolute(&source.path)?] {
-                // `app/cache` is right for the folder `app` if that has another `app`.
-                let inner = source.path.join(folder.strip_prefix("/").unwrap_or(&folder));
-                if let Ok(rest) = path.strip_prefix(&folder)
-                    && !(inner.exists() || rest.as_os_str().is_empty())
-                {
-                    meant = Some(rest);
-                }
-            }
-        }
-        if let Some(meant) = meant {
-            bail!(
-                "`--exclude {pattern}` matches nothing, because a pattern with a `/` starts inside \
-                the folder, as in its .gitignore; write `--exclude /{}`",
-                meant.display()
-            );
-        }
-    }
-    Ok(())
+/// Returns the paths of the folders among `sources`.
+pub fn folders_of(sources: &[BundleSource]) -> Vec<&Path> {
+    let folders = sources.iter().filter(|it| matches!(it.kind, BundleSourceKind::Folder));
+    folders.map(|folder| folder.path.as_path()).collect()
 }
 
 impl BundleSource {

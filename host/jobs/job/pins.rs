@@ -1,4 +1,4 @@
-//! `Pins`: the seed and the start time of a process or a handler, as far as its user has fixed them.
+//! `Pins`: the seed and the start time of a process or a handler, where its user has fixed them.
 
 use std::io;
 

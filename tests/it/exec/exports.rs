@@ -109,6 +109,26 @@ fn an_archive_is_examined_by_its_own_modes_and_rules() {
 }
 
 #[test]
+fn an_exclusion_that_is_written_as_a_path_is_refused() {
+    let here = project("key");
+    here.file("tool.wat", tool("copy; cat key"));
+    let absolute = here.path("repo/project/key").display().to_string();
+    for command in [
+        "exec --dir repo/project::. --exclude PATTERN tool.wat",
+        "run tool.wat repo/project --exclude PATTERN --out -",
+        "run tool.wat repo/project/a --root repo/project --exclude PATTERN --out -",
+    ] {
+        for pattern in ["./key", "repo/project/key", "./repo/project/key", &absolute] {
+            let ran = here.run(&command.replace("PATTERN", pattern));
+            let is_refused = ran.code != 0 && ran.stderr.contains("write `--exclude /key`");
+            assert!(is_refused && ran.stdout.is_empty(), "{command} {pattern}: {ran:?}");
+        }
+        let ran = here.run(&command.replace("PATTERN", "/key"));
+        assert!(ran.code == 0 && !ran.stdout.contains("secret"), "{ran:?}");
+    }
+}
+
+#[test]
 fn a_root_has_an_empty_git_directory() {
     let here = project("module/.git");
     here.file("tool.wat", tool("cat .git/config; rmdir .git; rmdir project/module/.git"));

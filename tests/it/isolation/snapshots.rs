@@ -1,15 +1,15 @@
 //! Runs that begin from the state after `_initialize`. Each must equal a run that calls it.
 
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Mutex, mpsc};
 
 use compute_host::digest::Digest;
 use compute_host::job::Slice;
 use compute_host::limits::{Limits, Usage};
 use compute_host::sandbox::isolation::Isolation;
 use compute_host::sandbox::{
-    Asset, Input, InputError, Invocation, Outcome, Program, RunControl, SeedAndTime, WorldSettings,
-    WorldStart, to_binary,
+    Asset, Input, InputError, Invocation, Outcome, Program, RunControl, WorldSettings, WorldStart,
+    to_binary,
 };
 
 use super::{Lab, run_of};
@@ -117,7 +117,11 @@ pub(super) fn numbered_run(slice: u64, settings: &WorldSettings) -> Invocation {
 
 /// Runs three slices through a [`reactor`] in workers, and compares each result with that of the
 /// host's process. Returns the first result, and how many runs began from a snapshot.
-fn compare(initialize: &str, run: &str, edit: impl Fn(&mut Invocation)) -> (Observed, u64) {
+pub(super) fn compare(
+    initialize: &str,
+    run: &str,
+    edit: impl Fn(&mut Invocation),
+) -> (Observed, u64) {
     let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [host, worker] = lab.programs(&reactor(initialize, run));
     let mut first = None;
@@ -133,45 +137,6 @@ fn compare(initialize: &str, run: &str, edit: impl Fn(&mut Invocation)) -> (Obse
         first.get_or_insert(expected);
     }
     (first.unwrap(), lab.pool.counts().restored)
-}
-
-#[test]
-fn a_snapshot_serves_each_unpinned_value_that_it_has_not_read() {
-    let random = "(drop (call $random_get (i32.const 200) (i32.const 8)))";
-    let clock = |id| {
-        format!("(drop (call $clock_time_get (i32.const {id}) (i64.const 0) (i32.const 208)))")
-    };
-    let status = "(drop (call $fd_filestat_get (i32.const 3) (i32.const 320)))";
-    let create = "(drop (call $path_open (i32.const 3) (i32.const 0) (i32.const 1040) (i32.const 8)
-        (i32.const 1) (i64.const -1) (i64.const -1) (i32.const 0) (i32.const 300)))";
-    // A subscription to the real-time clock, at 1970 and 2^60 ns.
-    let sleep_until = "(i64.store (i32.const 3024) (i64.const 0x1000000000000000))
-        (i32.store (i32.const 3040) (i32.const 1))
-        (drop (call $poll_oneoff (i32.const 3000) (i32.const 3100) (i32.const 1) (i32.const 3200)))";
-    let created = "(drop (call $fd_filestat_get (i32.load (i32.const 300)) (i32.const 400)))";
-    let run = format!("{random} {} {status} {created}", clock(0));
-    for (initialize, reads_seed, reads_time) in [
-        ("", false, false),
-        (create, false, false),
-        (&clock(1), false, false),
-        (random, true, false),
-        (&clock(0), false, true),
-        (status, false, true),
-        (sleep_until, false, true),
-    ] {
-        for (seed, time) in [(true, true), (true, false), (false, true)] {
-            let (_, restored) = compare(initialize, &run, |invocation| {
-                let world = &mut invocation.world;
-                let settings = Arc::make_mut(&mut world.settings);
-                let number = invocation.input.len();
-                settings.seed = Some(0);
-                world.unpinned = SeedAndTime { seed, time };
-                world.unpinned.replace(settings, number, number);
-            });
-            let is_refused = seed && reads_seed || time && reads_time;
-            assert_eq!(restored, if is_refused { 0 } else { 2 }, "{initialize} {seed} {time}");
-        }
-    }
 }
 
 #[test]

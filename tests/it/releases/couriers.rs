@@ -26,7 +26,7 @@ fn are_equal_folders(here: &Workplace, sent: &str, received: &str) -> bool {
     diff.output().unwrap().status.success()
 }
 
-/// The office has pruned its bundles, and an edit in its inbox was displaced. An increment is pending.
+/// The office has pruned its bundles, and has a conflict in its inbox. An increment is pending.
 #[test]
 fn the_couriers_of_b6c19bde_go_on() {
     let here = written_by("b6c19bde-courier");
