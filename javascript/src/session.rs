@@ -166,7 +166,11 @@ impl Session {
         self.invocation = Some(Invocation {
             args: args.into(),
             assets: assets.into(),
-            world: WorldStart { settings: Arc::new(settings), random_key: Some(job.digest()), ..WorldStart::default() },
+            world: WorldStart {
+                settings: Arc::new(settings),
+                random_key: Some(job.digest()),
+                ..WorldStart::default()
+            },
             control: RunControl { claimed: Some(claimed), ..RunControl::default() },
             ..Invocation::new(Box::new(input), limits)
         });
