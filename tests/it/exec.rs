@@ -107,6 +107,9 @@ pub fn tool(steps: &str) -> String {
     program(&format!("{HELPERS} {data} (func (export \"_start\") {body})"))
 }
 
+/// A change of the files of a test.
+type Edit = fn(&Workplace);
+
 /// Runs a tool with these options of `exec`.
 fn exec(here: &Workplace, options: &str, steps: &str) -> Ran {
     here.file("tool.wat", tool(steps));

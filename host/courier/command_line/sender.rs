@@ -29,7 +29,7 @@ pub fn sender_in(
     } else if let Some(peer) = other_peer(&word, arguments, node)? {
         ("the destination", format!("write `--to {peer}` to send to this peer"))
     } else if arguments.after_seal.as_ref().is_some_and(|name| name.as_str() == word)
-        && !node.destination_of(arguments)?.is_some_and(|name| name.as_str() == word)
+        && node.destination_of(arguments)?.is_none_or(|name| name.as_str() != word)
     {
         ("the peer to seal for", "write `--seal=PEER` to seal for a peer".to_owned())
     } else if word.contains(':') {

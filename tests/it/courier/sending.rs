@@ -121,7 +121,7 @@ fn a_sender_that_may_be_a_file_or_a_peer_is_refused() {
         for word in words.split(' ') {
             let ran = side.run(&format!("send a {word}"));
             ran.is_error(remedy);
-            ran.is_error(&format!("`--sender {word}`"));
+            ran.is_error(format!("`--sender {word}`"));
         }
     }
     side.run("send in b --incremental").is_error("--files");
@@ -243,7 +243,7 @@ fn times_before_1970_arrive_in_a_folder() {
     let (carrier, destination, _node) = pair();
     let times = [1, 86_400, 1_500_000_000];
     for seconds in times {
-        let file = File::open(carrier.here.file(&format!("in/{seconds}"), "old")).unwrap();
+        let file = File::open(carrier.here.file(format!("in/{seconds}"), "old")).unwrap();
         file.set_modified(UNIX_EPOCH - Duration::from_secs(seconds)).unwrap();
     }
     let id = carrier.run("send in").output();

@@ -4,11 +4,11 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use super::{files_in, packs_in, tool};
+use super::{Edit, files_in, packs_in, tool};
 use crate::support::{Ran, TestNode, Workplace};
 
 /// The ways in which a file of `repo/project` is sensitive, with its path there.
-const SECRETS: [(&str, fn(&Workplace)); 5] = [
+const SECRETS: [(&str, Edit); 5] = [
     (".env", |here| drop(here.file("repo/project/.gitignore", ".env"))),
     ("keys/a.pem", |here| drop(here.file("repo/.gitignore", "*.pem"))),
     ("notes", |here| drop(here.file("repo/.git/info/exclude", "/project/notes"))),

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::time::{Duration, SystemTime};
 
-use super::{files_in, tool};
+use super::{Edit, files_in, tool};
 use crate::support::{Ran, Workplace};
 
 /// Returns a project with a tool that reads `input`, and writes a key.
@@ -64,7 +64,7 @@ fn a_preview_binds_only_its_own_command_for_an_hour() {
 
 #[test]
 fn each_change_after_a_preview_refuses_the_write() {
-    let edits: [(&str, fn(&Workplace)); 6] = [
+    let edits: [(&str, Edit); 6] = [
         ("`project/input` changed", |here| drop(here.file("project/input", "edited"))),
         ("the result", |here| fs::remove_file(here.path("project/input")).unwrap()),
         ("the result", |here| drop(here.file("project/key", "the user's"))),

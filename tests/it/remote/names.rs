@@ -24,7 +24,7 @@ fn a_name_with_two_meanings_is_refused() {
     }
     let theirs = add("failing.wat --name tool --on studio");
     for line in lines {
-        buyer.run(line).is_error(&format!("{own} for the one here, or {theirs} for the one on"));
+        buyer.run(line).is_error(format!("{own} for the one here, or {theirs} for the one on"));
     }
     let code_of = |module: &str| buyer.run(&format!("run {module} in/0 --on studio")).code;
     assert_eq!([code_of(&own), code_of(&theirs)], [0, 1]);
