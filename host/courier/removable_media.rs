@@ -121,8 +121,10 @@ fn check_former_key(
     let is_missed = courier.is_former_key(&delivery.destination)
         && courier.store.received(&delivery.carrier, &id)?.is_none();
     let what = format!(
-        "the bundle of the receipt {id} is for a former key of this node; on its carrier, run `node \
-        courier peer follow FILE` with the rotation statement, and export it again"
+        "the bundle of the receipt {id} is for a former key of this node; remove the files `{}.*` \
+        from the medium; on its carrier, run `node courier peer follow FILE` with the rotation \
+        statement, and export it again",
+        ExportName::of(delivery)
     );
     Ok(is_missed.then_some(CourierEvent::Problem { what }))
 }

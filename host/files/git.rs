@@ -2,17 +2,21 @@
 //! can name programs.
 
 use std::collections::HashMap;
+use std::env;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use ignore::gitignore::{Gitignore, GitignoreBuilder, gitconfig_excludes_path};
+use ignore::gitignore::{Gitignore, GitignoreBuilder};
 
 use compute_base::private_file::read_shared;
 
 /// Longest text file, and longest index, which then has about a million files.
 const TEXT_BYTES_MAX: u64 = 1 << 20;
 const INDEX_BYTES_MAX: u64 = 128 << 20;
+
+/// Most config files of one repository. Their includes may form a cycle.
+const CONFIGS_MAX: usize = 100;
 
 /// The rules in each directory, the weakest first; `None` if the directory is itself ignored.
 #[derive(Default)]
@@ -51,7 +55,7 @@ impl GitIgnores {
         let mut files = Vec::new();
         if let Some(git) = git {
             let common = git.join(text_of(&git.join("commondir")).unwrap_or_default().trim());
-            files.extend(excludes_file(&common).or_else(gitconfig_excludes_path));
+            files.extend(ExcludesFiles::of_repository(&common));
             files.push(common.join("info/exclude"));
         }
         files.push(".gitignore".into());
@@ -98,15 +102,65 @@ fn text_of(file: &Path) -> Option<String> {
     Some(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Returns `core.excludesFile` of a repository's own config.
-fn excludes_file(git: &Path) -> Option<PathBuf> {
-    let config = text_of(&git.join("config"))?;
-    let mut settings = config.lines().filter_map(|line| line.split_once('='));
-    let (_, value) = settings.rfind(|(key, _)| key.trim().eq_ignore_ascii_case("excludesfile"))?;
-    let value = value.trim().trim_matches('"');
-    match value.strip_prefix("~/") {
-        Some(below) => Some(std::env::home_dir()?.join(below)),
-        None => Some(value.into()),
+/// The values of `core.excludesFile`; see git-config(1).
+#[derive(Default)]
+struct ExcludesFiles {
+    /// The last value that applies in each repository.
+    certain: Option<PathBuf>,
+    /// The values behind an `includeIf`. They all count, whatever its condition.
+    conditional: Vec<PathBuf>,
+    configs_read: usize,
+}
+
+impl ExcludesFiles {
+    fn of_repository(git: &Path) -> impl Iterator<Item = PathBuf> {
+        let variable = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
+        let home = env::home_dir().unwrap_or_default();
+        let own = variable("XDG_CONFIG_HOME").unwrap_or_else(|| home.join(".config")).join("git");
+        let mut configs = vec![variable("GIT_CONFIG_SYSTEM").unwrap_or("/etc/gitconfig".into())];
+        match variable("GIT_CONFIG_GLOBAL") {
+            Some(global) => configs.push(global),
+            None => configs.extend([own.join("config"), home.join(".gitconfig")]),
+        }
+        configs.push(git.join("config"));
+        let mut files = Self::default();
+        configs.iter().for_each(|config| files.read(config));
+        files.conditional.into_iter().chain([files.certain.unwrap_or(own.join("ignore"))])
+    }
+
+    fn read(&mut self, config: &Path) {
+        self.configs_read += 1;
+        let text = text_of(config).filter(|_| self.configs_read <= CONFIGS_MAX).unwrap_or_default();
+        let mut section = String::new();
+        for mut line in text.lines().map(str::trim) {
+            if let Some((name, rest)) = line.strip_prefix('[').and_then(|it| it.rsplit_once(']')) {
+                (section, line) = (name.to_ascii_lowercase(), rest);
+            }
+            let Some((key, value)) = line.split_once('=') else { continue };
+            let (key, path) = (key.trim().to_ascii_lowercase(), path_in(value));
+            if key == "excludesfile" {
+                self.certain = Some(path);
+            } else if key == "path" && section.starts_with("include") {
+                let certain = self.certain.clone();
+                self.read(&config.with_file_name("").join(path));
+                if section.starts_with("includeif") && self.certain != certain {
+                    self.conditional.extend(std::mem::replace(&mut self.certain, certain));
+                }
+            }
+        }
+    }
+}
+
+/// Returns the path in the value of a setting, which may have quotes and a comment.
+fn path_in(value: &str) -> PathBuf {
+    let path = match value.trim().strip_prefix('"') {
+        Some(quoted) => quoted.split('"').next(),
+        None => value.split(['#', ';']).next().map(str::trim),
+    };
+    let path = path.unwrap_or_default();
+    match path.strip_prefix("~/").zip(env::home_dir()) {
+        Some((below, home)) => home.join(below),
+        None => path.into(),
     }
 }
 

@@ -62,7 +62,7 @@ impl SensitiveFiles {
     }
 
     /// Examines an archive by its own modes and `.gitignore` files.
-    fn in_archive(archive: &[u8]) -> Self {
+    pub fn in_archive(archive: &[u8]) -> Self {
         let mut modes = BTreeMap::new();
         let mut rules = BTreeMap::new();
         // No guest gets a file of a damaged archive, and its run says why.

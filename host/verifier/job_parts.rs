@@ -346,6 +346,13 @@ impl JobParts {
         paths.filter(|it| it.exists() && self.models.asset_at(it).is_none()).cloned().collect()
     }
 
+    /// Returns the root tree of a job, unless it is that of a runtime.
+    pub fn users_tree(&self, job: &Job) -> Option<Digest> {
+        let (_, tree) = assets_of(job).find(|(name, _)| *name == ROOT_TREE)?;
+        let is_of_runtime = self.runtime_of(job).is_some() || self.trees.asset_of(&tree).is_some();
+        (!is_of_runtime).then_some(tree)
+    }
+
     /// Returns whether a part is in the proof or its pack, or is one that anybody can get.
     pub(crate) fn needs_no_store(&self, evidence: &Evidence, digest: &Digest) -> bool {
         // The text of a single job is its arguments, wherever they were found.

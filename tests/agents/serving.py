@@ -86,10 +86,14 @@ def python_client(node: Node, url: str, buyer: str) -> None:
 
 async def on_a_remote(node: Node) -> None:
     async with connect(node, "--dir", "bought", "--on", "seller", "--cost-max", "2.5") as client:
-        await run(client, f"{IN_TOKYO}; x = 6")
+        (node.work / "bought/.gitignore").write_text("*.log")
+        await run(client, f"{IN_TOKYO}; x = 6; open('own.log', 'w').close()")
         (node.work / "bought/late.pem").touch(0o600)
-        text, _ = await run(client, "x * 7")
-        assert text.startswith("42") and "private files (`late.pem`)" in text, text
+        refusal, _ = await run(client, "x * 7", fails=True)
+        assert "private files (`late.pem`)" in refusal and "own.log" not in refusal, refusal
+        assert "--with-sensitive" in node.run("mcp", "--dir", "bought", "--on", "seller", "--cost-max", "1").stderr
+        (node.work / "bought/late.pem").unlink()
+        assert (await run(client, "x * 7"))[0].startswith("42")
         refusal, _ = await run(client, "1", fails=True)
         assert "--cost-max" in refusal and "no file was changed" in refusal, refusal
     async with connect(node, "--dir", "raising", "--on", "seller", "--cost-max", "1") as client:

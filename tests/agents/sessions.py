@@ -243,9 +243,11 @@ async def protected_files(node: Node) -> None:
         text, _ = await run(client, "sorted(os.listdir())")
         assert "['data', 'ignored']" in text and "excluded (`result`)" in text and "git rm" in text, text
         assert "--read-only" in (await run(client, "os.remove('data/a')", fails=True))[0]
-    packed = node.run("proof", "pack", "protected", "--json")
-    [named] = json.loads(packed.stdout)["sensitive"]
-    assert named["ignored"] == ["ignored"] and "private" in named["private"] and "`ignored`" in packed.stderr
+    for export in "pack", "page":
+        refused = node.run("proof", export, "protected")
+        assert refused.returncode == 2 and "`ignored`" in refused.stderr and "`private`" in refused.stderr, refused
+    [named] = json.loads(node.output("proof", "pack", "protected", "--json", "--with-sensitive"))["sensitive"]
+    assert named["ignored"] == ["ignored"] and "private" in named["private"]
 
 
 async def check_all(node: Node, npm: Path, more: list[Callable[[Node], Awaitable[None]]]) -> None:

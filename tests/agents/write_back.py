@@ -105,7 +105,8 @@ async def marks_and_pages(node: Node) -> None:
         (node.work / "marked/staff/pay.csv").chmod(mode)
         for command in ["pack", "marked", "--out"], ["page", "marked"], ["page", "marked", "--shown-only"]:
             sent = node.work / f"sent{command[-1]}"
-            assert node.run("proof", *command, sent.name).returncode == 0
+            assert node.run("proof", *command, sent.name).returncode == (0 if mode == 0o644 else 2), command
+            assert mode == 0o644 or node.run("proof", *command, sent.name, "--with-sensitive").returncode == 0
             assert bool(sent.stat().st_mode & 0o004) == (mode == 0o644), command
 
 

@@ -70,7 +70,7 @@ class Page(OneFile):
     def __init__(self, seller: Node, kind: Kind, true: Files) -> None:
         options = {MODULE: "--module", ASSET: "--asset", MODEL: "--asset", kind.input: "--input"}
         named = [f"{option}={name}" for name, option in options.items() if name in true]
-        seller.output("proof", "page", kind.proof, self.FILE, *named)
+        seller.output("proof", "page", kind.proof, self.FILE, *named, "--with-env")
         page = (seller.work / self.FILE).read_text()
         self.true = true
         self.before, arguments, environment, self.after = self.JOB.split(self.EMBEDDED.sub("", page))

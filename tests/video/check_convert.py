@@ -199,8 +199,8 @@ def check_held_frames(node: VideoNode) -> None:
         inputs = ["-f", "lavfi", "-i", slides, "-f", "lavfi", "-i", "sine=d=4"]
         ffmpeg(*inputs, "-fps_mode", "vfr", *H264.split(), "-c:a", "aac", node.work / name)
         for option, is_red, seconds in [("from=1s to=1.5s", True, 0.5), ("from=3s", False, 1)]:
-            node.output("compute", "convert", name, "--to", f"mp4 {option}", "--out", "held")
-            new = node.work / "held/slides.mp4"
+            node.output("compute", "convert", name, "--to", f"mp4 {option}", "--out", f"held-{name}")
+            new = node.work / f"held-{name}/slides.mp4"
             red, _, blue = ffmpeg("-i", new, "-frames:v", 1, "-f", "rawvideo", "-pix_fmt", "rgb24", "-").stdout[:3]
             length = float(probe(new, "stream=duration")[0])
             is_right = (red > blue) == is_red and abs(length - seconds) < 0.06

@@ -39,7 +39,7 @@ pub struct ExecArgs {
     /// A variable of the guest's environment; without a value, that of this process; may be
     /// repeated
     #[arg(short = 'e', long = "env", value_name = "NAME[=VALUE]", value_parser = parse_variable)]
-    pub(super) variables: Vec<String>,
+    variables: Vec<String>,
     #[command(flatten)]
     pub(super) pins: PinArgs,
     #[command(flatten)]

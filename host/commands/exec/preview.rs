@@ -1,8 +1,8 @@
 //! Previews: a run without `--write` leaves a record, and `--write` then makes exactly the changes
 //! that the user has seen, or none.
 //!
-//! A record is a file in `state/previews`, named by the digest of the command as it was typed,
-//! without the options that only say what becomes of the result.
+//! A record is a file in `state/previews`, named by the digest of the command's directories,
+//! program, arguments and pins. Any other option either leaves the result as it is, or is refused.
 
 use std::collections::HashMap;
 use std::fs;
@@ -70,8 +70,7 @@ impl PreviewSlot {
         }
         let mounts = job.project.mounts.iter().map(|it| [&it.real, &it.directory.guest]);
         let mounts = Vec::from_iter(mounts.flatten().map(|path| path.as_os_str().as_bytes()));
-        let command =
-            (mounts, &job.request.args.0, &args.variables, &args.exclude, args.pins.pins());
+        let command = (mounts, &job.request.args.0, args.pins.pins());
         let name = Digest::of(&postcard::to_allocvec(&command)?);
         Ok(Some(Self { path: state.join("previews").join(name.to_string()) }))
     }
@@ -166,7 +165,10 @@ impl Preview {
         if program != self.program {
             bail!(refusal("the program, a variable or standard input changed"));
         }
-        ensure!(result == self.result, refusal("the directories changed, and so did the result,"));
+        ensure!(
+            result == self.result,
+            refusal("the guest's files changed, and so did its result,")
+        );
         Ok(())
     }
 }

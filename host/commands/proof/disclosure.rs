@@ -111,7 +111,9 @@ impl Disclosure {
         let is_copy = |it: &Path| self.is_from_pack || it.iter().any(|it| it == Journal::DIRECTORY);
         let originals = sources.filter(|it| !is_copy(it)).map(Path::to_owned);
         let sources = self.named.iter().cloned().chain(originals).collect();
-        Privacy { noun: self.noun, private_part: None, sources }
+        // So a later pack of a project that has this one refuses it.
+        let private_part = self.with_sensitive.then(|| "the files of --with-sensitive".into());
+        Privacy { noun: self.noun, private_part, sources }
     }
 
     /// A journal has its files under their digests.

@@ -1,5 +1,6 @@
 //! `node proof page`: writes one file with which a buyer checks a proof in a browser.
 
+use std::collections::HashSet;
 use std::ffi::OsString;
 use std::fs;
 use std::io::Cursor;
@@ -20,13 +21,11 @@ use compute_base::digest::Digest;
 use compute_files::assets::open_asset;
 use compute_files::job_inputs::JobInputArgs;
 use compute_files::sensitive::SensitiveFiles;
-use compute_files::{NewFiles, Spool, TreeOrigin};
+use compute_files::{NewFiles, Spool};
 use compute_jobs::export::{PACKED_BYTES_MAX, Packed, PackedFile, page};
+use compute_layout::Verdict;
 use compute_layout::pack::STATIC_TITLE;
-use compute_layout::{Verdict, assets_of};
-use compute_proof::SliceProof;
 use compute_remote::Session;
-use compute_sandbox::ROOT_TREE;
 use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{
     AnyProof, Evidence, EvidenceKind, HeldFiles, JobParts, OpenedResult, PartRole, PathKind,
@@ -242,18 +241,12 @@ fn collect(
     ensure!(!args.shown_only, "--shown-only needs a session; of another result, send the output");
     let proof = AnyProof::read_signed(&held.proof)?;
     for path in &args.assets {
-        let asset = open_asset("", path)?;
-        let digest = asset.digest();
+        let digest = open_asset("", path)?.digest();
         let is_asset = proof.proofs().iter().any(|proof| proof.job().assets.contains(&digest));
         ensure!(is_asset, "`{}` is no asset of this run", path.display());
-        let is_tree =
-            |proof: &&SliceProof| assets_of(proof.job()).any(|it| it == (ROOT_TREE, digest));
-        if proof.proofs().iter().any(is_tree) {
-            let origins = [TreeOrigin::Archive(path.clone())];
-            disclosure.review_tree(&SensitiveFiles::of_tree(asset.bytes(), &origins)?)?;
-        }
         parts.packed.insert(digest, path.clone());
     }
+    review_trees(&proof, &parts, &disclosure)?;
     let mut spool = Spool::default();
     for (named, files) in
         [(args.input.as_slice(), &mut held.inputs), (&args.outputs, &mut held.outputs)]
@@ -277,6 +270,21 @@ fn collect(
     let title = stem.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let packed = embed_result(&mut contents, &proof, title)?;
     finish(contents, packed)
+}
+
+/// Examines the user's trees, which a page gets as archives: from a pack, or by `--asset`.
+fn review_trees(proof: &AnyProof, parts: &JobParts, disclosure: &Disclosure) -> anyhow::Result<()> {
+    let proofs = proof.proofs();
+    for tree in
+        HashSet::<Digest>::from_iter(proofs.iter().filter_map(|it| parts.users_tree(it.job())))
+    {
+        let archive = parts.packed.get(&tree).context(
+            "the page needs the files of --root or --dir; write a pack with `node proof pack`, \
+            which takes these options, and then the page of that pack",
+        )?;
+        disclosure.review_tree(&SensitiveFiles::in_archive(open_asset("", archive)?.bytes()))?;
+    }
+    Ok(())
 }
 
 fn embed_result(

@@ -72,6 +72,53 @@ fn each_export_refuses_each_kind_of_sensitive_file() {
 }
 
 #[test]
+fn the_users_rules_count_wherever_git_finds_them() {
+    let setting = "[core]\n\texcludesFile = ~/rules # of all projects\n";
+    for (file, text) in [
+        (".config/git/ignore", "*.pem"),
+        (".gitconfig", setting),
+        (".config/git/config", setting),
+        (".gitconfig", "[include]\n\tpath = local\n\tpath = .gitconfig\n"),
+        (".gitconfig", "[includeIf \"gitdir:/\"]\n\tpath = \"~/local\"\n"),
+    ] {
+        let here = project("a.pem");
+        here.file("home/rules", "*.pem");
+        here.file("home/local", setting);
+        let exec = || {
+            let mut command =
+                here.command("exec --dir repo --write --out saved tool.wat".split(' '));
+            command.env("HOME", here.path("home")).env_remove("XDG_CONFIG_HOME");
+            command.env_remove("GIT_CONFIG_GLOBAL");
+            Ran::of(command)
+        };
+        assert_eq!(exec().code, 0);
+        here.file(format!("home/{file}"), text);
+        assert_refused(&exec(), "a.pem");
+    }
+}
+
+#[test]
+fn a_pack_with_sensitive_files_is_sensitive_itself() {
+    let (secret, make_sensitive) = SECRETS[0];
+    let here = project(secret);
+    make_sensitive(&here);
+    let exec = |options: &str| here.run(&format!("exec --dir repo --write {options} tool.wat"));
+    assert_eq!(exec("--with-sensitive --out repo/mine").code, 0);
+    assert_refused(&exec("--exclude .env --out theirs"), "repo/mine/tool.wat.");
+
+    let page = format!("proof page {}", packs_in(&here.path("repo/mine"))[0].display());
+    assert_refused(&here.run(&page), "project/.env");
+    assert_eq!(here.run(&format!("{page} --with-sensitive")).code, 0);
+}
+
+#[test]
+fn a_page_without_its_tree_is_refused() {
+    let here = project("b");
+    assert_eq!(here.run("run tool.wat input --root repo --out saved").code, 0);
+    here.run("proof page saved/input.proof --module tool.wat").is_error("`node proof pack`");
+}
+
+#[test]
 fn a_write_with_a_refused_pack_writes_nothing() {
     for (secret, make_sensitive) in SECRETS {
         let here = project(secret);

@@ -49,7 +49,7 @@ fn the_last_preview_is_written_once() {
 fn a_preview_binds_only_its_own_command_for_an_hour() {
     let here = project();
     let shown = preview(&here);
-    assert_eq!(exec(&here, "--write --exclude other").code, 0);
+    assert_eq!(here.run("exec --dir project::. --write tool.wat other").code, 0);
     assert_ne!(fs::read(here.path("project/key")).unwrap(), shown);
 
     for (minutes, is_written) in [(59, true), (61, false)] {
@@ -66,8 +66,8 @@ fn a_preview_binds_only_its_own_command_for_an_hour() {
 fn each_change_after_a_preview_refuses_the_write() {
     let edits: [(&str, Edit); 6] = [
         ("`project/input` changed", |here| drop(here.file("project/input", "edited"))),
-        ("the result", |here| fs::remove_file(here.path("project/input")).unwrap()),
-        ("the result", |here| drop(here.file("project/key", "the user's"))),
+        ("its result", |here| fs::remove_file(here.path("project/input")).unwrap()),
+        ("its result", |here| drop(here.file("project/key", "the user's"))),
         ("the program", |here| {
             drop(here.file("tool.wat", tool("copy; cat input; key key; exit 0")))
         }),
@@ -87,6 +87,18 @@ fn each_change_after_a_preview_refuses_the_write() {
         }
         assert_eq!(preview(&here), write(&here));
     }
+}
+
+#[test]
+fn another_option_writes_the_preview_or_nothing() {
+    let here = project();
+    here.file("project/.env", "unread");
+    let shown = preview(&here);
+    for options in ["--exclude input", "--env OTHER=1", "--gas 1"] {
+        assert_eq!(exec(&here, &format!("--write {options}")).code, 125, "{options}");
+    }
+    assert_eq!(exec(&here, "--write --exclude .env").code, 0);
+    assert_eq!(fs::read(here.path("project/key")).unwrap(), shown);
 }
 
 #[test]

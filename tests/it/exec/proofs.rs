@@ -52,8 +52,9 @@ fn the_pack_of_a_write_is_enough_and_as_private_as_the_project() {
         let here = project();
         fs::set_permissions(here.path("b"), fs::Permissions::from_mode(mode)).unwrap();
         here.file("tool.wat", tool(&format!("copy; {STEPS}")));
-        let line = "exec --dir . --write --out saved --with-sensitive tool.wat -w".split(' ');
-        let mut command = here.command_after("umask 022", line);
+        let consent = if mode == 0o600 { "--with-sensitive" } else { "" };
+        let line = format!("exec --dir . --write --out saved {consent} tool.wat -w");
+        let mut command = here.command_after("umask 022", line.split_whitespace());
         command.stdin(File::open(here.file(".input", "piped ")).unwrap());
         let ran = Ran::of(command);
         assert!(ran.code == 3 && ran.stdout == "piped said", "{ran:?}");

@@ -240,8 +240,8 @@ fn each_copy_of_a_private_file_is_private() {
         let usual = mode(private);
         set_mode(private, 0o700).unwrap();
         let [pack, page, files] = ["zip", "html", "files"].map(|it| format!("{number}.{it}"));
-        here.run(&format!("proof pack out in {job} --root root --with-sensitive --out {pack}"))
-            .output();
+        let consent = if private == "root/etc/key" { " --with-sensitive" } else { "" };
+        here.run(&format!("proof pack out in {job} --root root --out {pack}{consent}")).output();
         assert_eq!(here.run(&format!("verify {pack} --extract {files}")).code, 0);
         let parts = "--input in/staff/a --module copy.wat --asset table";
         assert_eq!(here.run(&format!("proof page one/a.proof {page} {parts}")).code, 0);
