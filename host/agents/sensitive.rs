@@ -19,7 +19,9 @@ pub fn sensitive_files_of_session(directory: &Path) -> anyhow::Result<SensitiveF
     let top = directory.canonicalize()?;
     let Some(journal) = Journal::of(&top) else { return Ok(SensitiveFiles::default()) };
     let files = files_of_steps(&journal)?;
-    let paths: BTreeSet<_> = files.iter().map(|(path, _)| path).collect();
+    // A file that code has written outside of the directory has an absolute path in its guest.
+    let paths = files.iter().map(|(path, _)| path).filter(|path| !path.starts_with('/'));
+    let paths = BTreeSet::from_iter(paths);
     let mut found = SensitiveFiles::among(&top, paths.iter().copied());
     found.add(recorded(&top).filter(|path| paths.contains(path)));
 

@@ -269,7 +269,7 @@ fn map_letters(seller: &Seller, bearer: &str, buyer: &Workplace, letter: &str) -
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_map_warns_of_files_that_another_token_has_saved() {
+async fn a_map_reruns_the_files_that_another_token_has_saved() {
     let Some(server) = NatsServer::start().filter(|_| require("python-client")) else { return };
     let lies = tokio::spawn(FakeMember::join(&server, "mallory").await.lie());
     tokio::task::block_in_place(|| {
@@ -278,13 +278,9 @@ async fn a_map_warns_of_files_that_another_token_has_saved() {
         assert_eq!(map(&seller.bearer, "a").stdout, "?\n");
         assert_eq!(map(&seller.staff, "a").stderr, "");
         succeeds(&seller.node.here, "cluster expel mallory");
-        for _ in 0..2 {
-            let warned = map(&seller.staff, "b");
-            assert!(warned.stderr.contains("does not have these for yours: `letters/a`;"));
-        }
-        // Nothing is withdrawn from the token that got `b`.
-        let replaced = map(&seller.bearer, "b");
-        assert!(replaced.stdout == "a b\n" && !replaced.stderr.contains("yours"), "{replaced:?}");
+        let rerun = map(&seller.staff, "b");
+        assert!(rerun.stdout == "a b\n" && rerun.stderr.contains("`letters/a`"), "{rerun:?}");
+        assert_eq!(map(&seller.staff, "b").stderr, "");
 
         // A new result is the caller's own, even if the node evicts it at once.
         add_to_config(&seller.node.here, "[store]\nproofs_max = 1");
@@ -310,8 +306,8 @@ async fn a_map_in_python_replaces_its_withdrawn_files() {
         assert_eq!(fs::read_to_string(buyer.path("copies/a.output")).unwrap(), "a");
         fs::remove_dir_all(obstacle.parent().unwrap()).unwrap();
         assert_eq!([map("c"), map("c")], ["a b c\n"; 2]);
-        // The first output of `c` was not saved.
-        assert_eq!(seller.kinds()[1..], [&["charge"; 5][..], &["repeat"]].concat());
+        // `c` did not run while its output had no place.
+        assert_eq!(seller.kinds()[1..], ["charge"; 5]);
 
         // A false output goes even if its replacement fails.
         succeeds(&seller.node.here, "cluster readmit mallory");
