@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 
 use crate::cut::{CutInputs, InputPart, SplitInput};
 use crate::dialect::{Dialect, TableHead, TableRow, has_unpaired};
@@ -21,8 +21,8 @@ const RECORD_BYTES_MAX: u64 = 1 << 20;
 /// Bytes at each end of an output that are inspected.
 const EDGE_BYTES: u64 = 4 << 10;
 
-const UNCLEAR_HEADER: &str =
-    "it is unclear where its header ends, so each part may repeat or lose a record";
+const UNCLEAR_HEADER: &str = "it is unclear where its header ends, so each part may repeat or lose \
+    a record; state that by --header-lines (`header_lines` in a request)";
 
 const OPTIONS: &str = "--records or --record-lines, and --header-lines (`records`, \
     `record_lines` and `header_lines` in a request)";
@@ -58,12 +58,13 @@ impl CutInputs {
             let mut doubts = Vec::new();
             if parts.len() > 1 {
                 let survey = TextSurvey::of(&file, choice.by_name(name))?;
-                if header == HeaderEvidence::None && is_header_unclear(name, rule, choice, &survey)
-                {
-                    doubts.push(format!("{UNCLEAR_HEADER}; state the cut by {OPTIONS}"));
-                } else {
-                    found.extend(rule_warning(&file, name, rule, choice, &survey)?);
-                }
+                // A stated format says nothing about the header.
+                ensure!(
+                    header == HeaderEvidence::Sample
+                        || !is_header_unclear(name, rule, choice, &survey),
+                    "cannot split `{name}`: {UNCLEAR_HEADER}"
+                );
+                found.extend(rule_warning(&file, name, rule, choice, &survey)?);
                 doubts.extend(sequence_warning(&file, rule, parts)?);
                 if let Some(table) = &survey.table {
                     doubts.extend(cut_warning(&file, rule, parts, table)?);

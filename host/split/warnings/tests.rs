@@ -77,7 +77,8 @@ fn a_doubtful_cut_is_refused_unless_it_is_stated() {
         assert!(refusal.starts_with("cannot split") && refusal.contains(doubt), "{refusal}");
         let stated = RuleChoice { records: Some(RecordFormat::Csv), header_lines: None };
         let (_, warnings) = said(name, &text, stated);
-        assert!(warnings.starts_with('`') && warnings.contains(doubt), "{record}: {warnings}");
+        assert!(warnings.contains(doubt), "{record}: {warnings}");
+        assert_eq!(warnings.starts_with("cannot split"), doubt.contains("header"), "{warnings}");
     }
 }
 

@@ -182,6 +182,8 @@ fn a_request_is_cut_by_the_guess_of_a_command() {
     let refused = post("", &unclear);
     refused.is_error(422, "malformed");
     assert!(refused.text().contains("header_lines"), "{}", refused.text());
+    // The Python client states the format of each file whose name ends in `.csv`.
+    post("&records=csv", &unclear).is_error(422, "malformed");
     assert_eq!(post("&header_lines=2", &unclear).status(), 200);
 }
 

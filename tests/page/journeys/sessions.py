@@ -107,14 +107,15 @@ def in_the_ui(browser, node):
 
 
 def as_one_file(browser, node):
-    assert re.search("warning: the page of `work` has .*secret.txt", ends(node, "proof page work", 0))
+    assert "private files (`secret.txt`)" in ends(node, "proof page work", 2)
+    ends(node, "proof page work --with-sensitive", 0)
     assert "agree: the chain is complete up to step 3" in ends(node, "verify work.html", 0)
     browser.open((node.directory / "work.html").as_uri())
     check_notebook(browser, "session-page")
-    ends(node, "proof pack work", 0)
+    ends(node, "proof pack work --with-sensitive", 0)
     ends(node, "proof page work.proof.zip packed.html", 0)
     ends(node, "verify packed.html", 0)
-    ends(node, "proof page work work.proof.zip", 2)
+    ends(node, "proof page work work.proof.zip --with-sensitive", 2)
     ends(node, "proof page empty.html", 0)
     for changed, old, reason in [
         ("000001.json", b"total", "its code or its list of files"),
@@ -135,7 +136,7 @@ def with_a_changed_journal(browser, node, address):
     output = node.directory / "work/.session/000002.output"
     output.write_bytes(output.read_bytes().replace(b"Zero", b"Hero"))
     assert "disagree" in ends(node, "proof show work/.session/000002.proof", 1)
-    ends(node, "proof page work", 2)
+    ends(node, "proof page work --with-sensitive", 2)
     browser.open(address)
     browser.sees("main", "The session is damaged: step 2")
     assert browser.count(".cell") == 1
