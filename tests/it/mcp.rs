@@ -48,6 +48,30 @@ fn the_node_lasts_until_its_last_agent_has_ended() {
     wait_until("the end of the node", || here.run("health").code != 0);
 }
 
+#[test]
+fn each_call_of_a_tool_gets_a_fresh_seed() {
+    const DICE: &str = r#"(component
+      (import "wasi:random/random@0.2.0" (instance $random
+        (export "get-random-u64" (func (result u64)))))
+      (core func $draw (canon lower (func $random "get-random-u64")))
+      (core module $m
+        (import "host" "draw" (func $draw (result i64)))
+        (func (export "roll") (result i64) (call $draw)))
+      (core instance $i (instantiate $m (with "host" (instance (export "draw" (func $draw))))))
+      (func (export "roll") (result u64) (canon lift (core func $i "roll"))))"#;
+    let here = Workplace::new();
+    here.file("dice.wat", DICE);
+    here.run("module add dice.wat --name dice").output();
+    let mut client = McpClient::start(&here, "--tool dice");
+    let [first, second] = [(); 2].map(|()| {
+        client.begin("roll");
+        let result = client.result();
+        let text = result["content"][0]["text"].as_str().unwrap();
+        text.trim().parse::<u64>().expect(text)
+    });
+    assert_ne!(first, second);
+}
+
 fn node_with_tools() -> TestNode {
     let node = TestNode::with_config("[limits]\ngas = 1000000000000000\n");
     node.add_module("tools", TOOLS);
