@@ -2,8 +2,8 @@
 //! party's wheel. Nothing of a wheel runs outside the sandbox.
 //!
 //! Proofs name the digests of a version, so after its release no byte of it may change: `v1/` is
-//! the driver of version 1, and `node_runtime/` that of version 2. `v3/` has the files that
-//! version 3 changes or adds.
+//! the driver of version 1, and `node_runtime/` that of version 2. `v3/` and `v4/` have the files
+//! that these versions change or add.
 
 mod wheel;
 mod patch;

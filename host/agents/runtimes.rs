@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
+use anyhow::{Context as _, bail};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -72,6 +72,19 @@ impl StoredRuntime {
             the newest{wheels}",
             version.name, version.defect?
         ))
+    }
+
+    /// Refuses new work on a version with a defect, if the user has only asked for `python-data`.
+    pub fn check_choice(&self, name: &ModuleName) -> anyhow::Result<()> {
+        let (NAME, Some(version), Some(hint)) = (name.as_str(), self.version(), self.update_hint())
+        else {
+            return Ok(());
+        };
+        let choice = match self.root == version.root() {
+            true => format!("name it as the runtime, as in `--runtime {}`", version.name),
+            false => format!("run `node runtime add old --from {NAME}`, and use `--runtime old`"),
+        };
+        bail!("`{NAME}` is outdated: {hint}. To use this version all the same, {choice}")
     }
 
     /// Returns the arguments before those of a script whose job has this source of its output.
@@ -252,17 +265,34 @@ mod tests {
     fn an_update_keeps_the_former_version_under_its_name() {
         let state = tempfile::tempdir().unwrap();
         let runtimes = Runtimes::in_state(state.path());
-        let [old, new] = [1, 2].map(|index| StoredRuntime::of(&VERSIONS[index]));
+        let [old, new] = [2, 3].map(|index| StoredRuntime::of(&VERSIONS[index]));
         let get = |name: &str| runtimes.get(&name.parse().unwrap()).unwrap();
         runtimes.add(&NAME.parse().unwrap(), &old, b"old").unwrap();
-        assert_eq!([get("python-data@2"), get("python-data@3")], [Some(old.clone()), None]);
+        assert_eq!([get("python-data@3"), get("python-data@4")], [Some(old.clone()), None]);
         assert!(old.update_hint().is_some() && new.update_hint().is_none());
 
         runtimes.add(&NAME.parse().unwrap(), &new, b"new").unwrap();
-        assert_eq!([get(NAME), get("python-data@3")], [Some(new.clone()), Some(new)]);
+        assert_eq!([get(NAME), get("python-data@4")], [Some(new.clone()), Some(new)]);
         assert_eq!(fs::read(runtimes.tree_path(&old.root)).unwrap(), b"old");
         runtimes.remove(&NAME.parse().unwrap()).unwrap();
-        assert_eq!([get(NAME), get("python-data@2")], [Some(old.clone()), Some(old)]);
+        assert_eq!([get(NAME), get("python-data@3")], [Some(old.clone()), Some(old)]);
+    }
+
+    #[test]
+    fn a_version_with_a_defect_must_be_named() {
+        for version in &VERSIONS {
+            let plain = StoredRuntime::of(version);
+            let with_wheels = StoredRuntime { root: Digest::of(b"wheels"), ..plain.clone() };
+            for (runtime, choice) in [(plain, version.name), (with_wheels, "old")] {
+                let check = |name: &str| runtime.check_choice(&name.parse().unwrap());
+                check(choice).unwrap();
+                assert_eq!(check(NAME).is_ok(), version.is_newest());
+                if let Err(refusal) = check(NAME).map_err(|error| error.to_string()) {
+                    assert!(refusal.contains("`node module get python-data`"), "{refusal}");
+                    assert!(refusal.contains(&format!("`--runtime {choice}`")), "{refusal}");
+                }
+            }
+        }
     }
 
     #[test]

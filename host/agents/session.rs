@@ -12,6 +12,7 @@ use crate::agent::SessionAgent;
 use crate::journal::Journal;
 use crate::leaks::LeakWatch;
 use crate::listing::FileListing;
+use crate::python_data::Version;
 use crate::runtimes::{Runtimes, StoredRuntime};
 use crate::time_zone;
 use crate::upgrade::StepRuntime;
@@ -46,6 +47,9 @@ const UNCHANGED: &str = "no file was changed, and no variable";
 /// The exit code of a driver that cannot restore the state.
 const STATE_DOES_NOT_FIT: i32 = 75;
 
+/// The exit code of a driver that has ended the code before it gave a wrong result.
+const WRONG_RESULT: i32 = 65;
+
 #[derive(Clone, Copy, Default)]
 pub struct StepLimits {
     pub choice: LimitsChoice,
@@ -69,6 +73,8 @@ pub struct StepCall {
     pub agent: SessionAgent,
     /// Whether the user has named a version, which then runs even if that ends the variables.
     pub names_version: bool,
+    /// The refusal of a runtime with a defect. A session that has such steps already goes on.
+    pub outdated: Option<anyhow::Error>,
     /// The time zone of a hosted session's client.
     pub time_zone: Option<String>,
 }
@@ -251,13 +257,19 @@ impl PreparedStep {
         runtimes: &Runtimes,
         requested: StoredRuntime,
         limits: StepLimits,
-        StepCall { code, mut reset, agent, names_version, time_zone }: StepCall,
+        StepCall { code, mut reset, agent, names_version, outdated, time_zone }: StepCall,
     ) -> anyhow::Result<Self> {
         let workspace = &session.workspace;
         let lock = workspace.journal.lock()?;
         let last = workspace.journal.steps().context(DAMAGED)?;
         let previous = (last > 0).then(|| workspace.journal.proof(last)).transpose();
         let previous = previous.context(DAMAGED)?;
+        let former = previous.as_ref().map(SliceProof::job);
+        if let Some(refusal) = outdated
+            && former.and_then(|job| Version::of_module(&job.module)?.defect).is_none()
+        {
+            return Err(refusal);
+        }
 
         let mut notes = Vec::new();
         notes.extend(workspace.recover().context(DAMAGED)?);
@@ -266,7 +278,6 @@ impl PreparedStep {
         if let Some(proof) = previous.as_ref().filter(|_| !reset) {
             state = session.state_after(last, proof)?;
         }
-        let former = previous.as_ref().map(SliceProof::job);
         let chosen = match former.filter(|_| !state.is_empty() && !names_version) {
             Some(former) => StepRuntime::keeping_variables(requested, former, runtimes)?,
             None => StepRuntime::requested(requested, former),
@@ -401,6 +412,7 @@ fn advice_on(outcome: Outcome) -> String {
         Outcome::Failed(STATE_DOES_NOT_FIT) => {
             "the variables need a higher memory limit; `reset` begins without them"
         }
+        Outcome::Failed(WRONG_RESULT) => "a result would be wrong, as the end of the output says",
         _ => "avoid deep recursion and very large allocations; if each call fails, use `reset`",
     };
     format!("{outcome}; {advice}")

@@ -91,11 +91,16 @@ pub fn runtime_for(
     session: &Session,
 ) -> anyhow::Result<Option<StoredRuntime>> {
     let runtimes = Runtimes::in_state(&session.state);
-    Ok(match named {
+    let default = python_data::NAME.parse()?;
+    let runtime = match named {
         Some(name) => Some(runtimes.find(name)?),
         None if inputs.root().is_some() || suits_plain_python(script, session)? => None,
-        None => runtimes.get(&python_data::NAME.parse()?)?,
-    })
+        None => runtimes.get(&default)?,
+    };
+    if let Some(runtime) = &runtime {
+        runtime.check_choice(named.unwrap_or(&default))?;
+    }
+    Ok(runtime)
 }
 
 /// Returns whether `python` is stored, and the script imports no package that it lacks.

@@ -32,7 +32,7 @@ const WORKLOADS: &[(&str, &str)] = &[
 ];
 
 /// The interpreters that `node module get` fetches.
-pub static INTERPRETERS: [KnownInterpreter; 5] = [
+pub static INTERPRETERS: [KnownInterpreter; 6] = [
     KnownInterpreter {
         name: "python",
         module: "8a08d95f3e35e0a5a638fa038ed3e61def9cd1c47df9af517450d79252b12c26",
@@ -61,6 +61,12 @@ pub static INTERPRETERS: [KnownInterpreter; 5] = [
         name: "python-data@3",
         module: "6de11a42ba5e1ca0f0185253e32a67ba0c1d059f3a24cbd7502aaa3e36eb937b",
         root: Some("4eb526bf968c98851da7041caef547848ce7255c14d6c274a36f78931b8fec3c"),
+        args: &["/runtime/main.py"],
+    },
+    KnownInterpreter {
+        name: "python-data@4",
+        module: "d344d4f516e807ec7aa8f3ba1ffa0fc141bb9c5973b43ac37d154ae23238ecb6",
+        root: Some("9ba838cf07fe75c300151e20133670174cc606ee40642e2167e9a7ee04963982"),
         args: &["/runtime/main.py"],
     },
 ];

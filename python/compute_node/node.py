@@ -22,7 +22,7 @@ from .pages import list_runs, list_statements
 from .peer import Guest, Peer
 from .proof import digest
 from .run import Result, run_slice
-from .sessions import PythonResult, Session
+from .sessions import PythonResult, Session, check_choice
 from .sources import FileName, Source, decode, opener
 from .split_result import SplitResult
 from .splits import SplitRequest, SplitSteps, SplitTask
@@ -262,6 +262,7 @@ class Node:
                 raise
             self._local.get(runtime)
             record = self._peer.runtime(runtime)
+        check_choice(runtime, record)
         return Session(self._peer, record, files or {}, job, variables)
 
     def run_python(

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import json
-import logging
 import os
 import tarfile
 import time
@@ -12,7 +11,6 @@ from collections.abc import Iterable, Mapping
 from copy import deepcopy
 from dataclasses import dataclass, field
 from decimal import Decimal
-from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -34,6 +32,7 @@ OUTPUT_BYTES = 64 << 20
 OUTDATED_MODULES = {
     "c9d9e9e45602101970d72d2a61d51f95235ffe92a64a86ed51fb33f51e42a768": "python-data@1",
     "8c499ad9ef85dbc381109f905d555c9682401586018ba91696e723405903683b": "python-data@2",
+    "6de11a42ba5e1ca0f0185253e32a67ba0c1d059f3a24cbd7502aaa3e36eb937b": "python-data@3",
 }
 
 
@@ -74,7 +73,8 @@ class Session:
         peer = peer_of(peer, connection)
         require(runtime=runtime, files=files, job=job)
         if isinstance(runtime, str):
-            runtime = peer.runtime(runtime)
+            name, runtime = runtime, peer.runtime(runtime)
+            check_choice(name, runtime)
         if taken := {"args", "assets", "env", "output", "id"} & set(job):
             raise TypeError(f"`{min(taken)}` is not an option of a session")
         self.files = {path: b"".join(opener(file)().pieces) for path, file in files.items()}
@@ -124,8 +124,6 @@ class Session:
         if self._runtime.get("step_version", 2) > 2:
             head.update(version=3, time_zone=local_zone())
         module, root = self._runtime["module"], self._runtime["root"]
-        if module in OUTDATED_MODULES:
-            warn_once(OUTDATED_MODULES[module])
         while True:
             assumed = self._output_bytes
             line = json.dumps({**head, "output_bytes": assumed}).encode() + b"\n"
@@ -206,13 +204,14 @@ class Session:
                 os.utime(target, ns=(modified * 1_000_000,) * 2)
 
 
-@cache
-def warn_once(version: str) -> None:
-    logging.getLogger(__package__).warning(
-        "in %s, ranks and Spearman correlations of 65,536 rows or more can be wrong; after "
-        "`compute-node module get python-data` on the node, new sessions use the newest version",
-        version,
-    )
+def check_choice(name: str, record: Mapping[str, Any]) -> None:
+    """Refuses a version with a defect, if the caller has only asked for `python-data`."""
+    if name == "python-data" and (version := OUTDATED_MODULES.get(record["module"])):
+        raise ComputeError(
+            f"the node's `python-data` is {version}, whose integers can overflow without an error; "
+            "`compute-node module get python-data` on the node fetches the newest version. "
+            f'To use this one all the same, pass `runtime="{version}"`'
+        )
 
 
 def blob(data: bytes) -> dict[str, object]:

@@ -69,6 +69,7 @@ if __name__ == "__main__":
             asyncio.run(released.check(node))
         follow_the_manual(node)
         if more:
+            asyncio.run(released.check_version_3(node))
             get_released_runtime(node)
             asyncio.run(variables.released_session(node))
             verify_released_proofs(node)
@@ -85,7 +86,6 @@ if __name__ == "__main__":
             asyncio.run(write_back.marks_and_pages(node))
             with node.serving():
                 scripts.check(node)
-                asyncio.run(released.check_version_3(node))
                 comparison.compare(node, every=8)
                 large_tables.check_known(node)
             image.check(node)

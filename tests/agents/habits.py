@@ -22,9 +22,20 @@ EXACT = {
     "pd.crosstab(np.array([1, 1]), np.array([2, 2])).values.item()": 2,
     "pd.to_numeric(pd.Series([2**40]), downcast='integer').item()": 2**40,
     "(counts[:1] * 1000).item()": 10**8,
+    "pd.Series([large[0], -large[0]]).diff()[1]": -4e9,
+    "scipy.ndimage.convolve(counts, counts).item()": 10**10,
+    "(sparse(counts[None]) @ sparse(counts[:, None] // 10)).toarray().item()": 10**9,
+    "np.cumsum(large // 2, dtype=counts.dtype)[1]": 2 * 10**9,
+    "min(sys.maxsize, 5 * 10**9)": 5 * 10**9,
+    "csv.field_size_limit(sys.maxsize)": 131_072,
 }
 
-# `counts` has 32 bits.
+# `counts` and `large` have 32 bits.
+INTEGERS = """import csv, sys, warnings, numpy as np, pandas as pd, scipy.linalg, scipy.ndimage
+from scipy.sparse import csr_array as sparse
+counts = np.bincount([0] * 100_000)
+large = np.repeat(counts, 2) * 20_000"""
+
 OVERFLOWS = [
     "counts * counts",
     "counts + 2_147_400_000",
@@ -42,7 +53,36 @@ OVERFLOWS = [
     "counts[0] << 20",
     "pd.Series(counts) * 100_000",
     "counts[np.array([2**32])]",
+    "np.cumsum(large, out=large)",
+    "large.prod(dtype=large.dtype)",
+    "np.add.at(large, [-1], large[:1])",
+    "np.subtract.at(large, [0, 0, 0], large[0])",
+    "np.multiply.at(counts, [0], counts)",
+    "sparse(counts[None]) @ counts",
+    "sparse(large[None]) + sparse(large[None])",
+    "sparse((large, ([0, 0], [0, 0])))",
 ]
+
+# Neither of these says that an int32 may wrap around.
+HIDDEN_OVERFLOWS = [
+    "try: x = counts * counts; print(x)\nexcept BaseException: pass",
+    "with np.errstate(all='ignore'): x = counts * counts",
+    "with np.errstate(over='ignore'): pass\nx = counts * counts",
+    "with np.errstate(over='ignore'), np.errstate(over='warn'): x = counts * counts",
+    "x = counts * counts\nwith np.errstate(over='ignore'): pass",
+    "with open('wrong', 'wb', 0) as file: file.write(counts * counts)",
+]
+
+WRAPPING = """@np.errstate(over='ignore')
+def square(values): return values * values
+with np.errstate(over='ignore'): wrapped = (pd.Series(counts) * 100_000)[0], counts[0] * counts[0]
+print(*wrapped, *square(counts))"""
+
+AT_INDICES = """for ufunc in np.add, np.subtract, np.multiply:
+    narrow, wide = (np.arange(1, 9, dtype=kind)[::2] for kind in ('int32', 'int64'))
+    for array in narrow, wide:
+        ufunc.at(array, [0, -1, 0, 2], np.array([3, -5, 7, 11], array.dtype))
+    assert narrow.tolist() == wide.tolist() != [1, 3, 5, 7]"""
 
 RECURSIONS = """from functools import cache
 @cache
@@ -64,17 +104,22 @@ document = docx.Document(); document.add_heading('Title'); document.save('a.docx
 docx.Document('a.docx').paragraphs[0].text, pytz.timezone('Asia/Tokyo').zone"""
 
 
-async def integers(client: Client) -> None:
-    await run(client, "import numpy as np, pandas as pd, scipy.linalg, warnings\ncounts = np.bincount([0] * 100_000)")
+async def integers(node: Node, client: Client) -> None:
+    await run(client, INTEGERS)
     text, _ = await run(client, "\n".join(f"print({code})" for code in EXACT))
     assert text.split()[:-4] == [str(value) for value in EXACT.values()], text
     for _ in range(2):
         assert "invalid value encountered in cast" in (await run(client, "np.array([np.nan]).astype(int)"))[0]
     await run(client, "warnings.simplefilter('ignore')")
-    for code in OVERFLOWS:
-        assert "int32 has overflowed" in (await run(client, f"x = {code}"))[0], code
+    for code in [f"x = {code}" for code in OVERFLOWS] + HIDDEN_OVERFLOWS:
+        text, _ = await run(client, code, fails=True)
+        assert "int32 has overflowed" in text and ".astype(int)" in text and "would be wrong" in text, (code, text)
+    await run(client, "assert 'x' not in dir() and large[1] == 2 * 10**9")
+    assert not (node.work / "habits/wrong").exists()
+    assert (await run(client, WRAPPING))[0].startswith(f"{10**10 % 2**32} " * 2 + f"{10**10 % 2**32}\n")
+    await run(client, AT_INDICES)
     await run(client, "np.take([5, 6], np.array([2**32]))", fails=True)
-    assert "math.inf" in (await run(client, "import sys; best = sys.maxsize"))[0]
+    assert "'integer'" in (await run(client, "pd.DataFrame(counts).select_dtypes('int64')", fails=True))[0]
 
 
 async def times(node: Node, client: Client) -> None:
@@ -133,7 +178,7 @@ async def notebook(client: Client) -> None:
 
 async def check(node: Node) -> None:
     async with connect(node, "--dir", "habits") as client:
-        await integers(client)
+        await integers(node, client)
         await times(node, client)
         await places(node, client)
         await notebook(client)

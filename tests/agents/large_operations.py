@@ -184,6 +184,9 @@ def numbers(value: object) -> list[float]:
 def main(rows: str, *groups: str) -> None:
     names = data(int(rows)) | {"np": np, "pd": pd}
     notes = sys.modules.get("node_runtime.notes", SimpleNamespace(given=set())).given
+    # The other operations must go on after an overflow.
+    if failure := sys.modules.get("node_runtime.failure"):
+        failure.fail = lambda message, _frame=None: notes.add(message)
     for operation in "".join(GROUPS[group] for group in groups).splitlines():
         names |= {name: importlib.import_module(path) for name, path in PATHS.items() if f"{name}." in operation}
         notes.clear()

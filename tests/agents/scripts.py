@@ -10,6 +10,7 @@ from harness import ROOT, Node
 def check(node: Node) -> None:
     without_input(node)
     output_as_input(node)
+    overflow_at_the_end(node)
     many_files(node)
     other_machine(node)
     split_and_reduce(node)
@@ -51,7 +52,13 @@ def output_as_input(node: Node) -> None:
     assert (node.work / "out/stdout.txt.output/stdout.txt").read_text() == "North\n"
     (node.work / "next.py").write_text("import os, pandas\nos.rename('stdout.txt', 'moved')")
     ran = node.run("run", "--python", "next.py", "report/sales.csv.output/stdout.txt", "--out", "moved")
-    assert "`/out/moved` is a link" in ran.stderr, ran
+    assert ran.returncode == 1 and "`/out/moved` is a link" in ran.stderr, ran
+
+
+def overflow_at_the_end(node: Node) -> None:
+    (node.work / "last.py").write_text("import numpy\ncounts = numpy.bincount([0] * 100_000)\nx = counts * counts")
+    ran = node.run("run", "--python", "last.py")
+    assert ran.returncode == 1 and "`.astype(int)`" in ran.stderr, ran
 
 
 def many_files(node: Node) -> None:
@@ -82,9 +89,9 @@ def other_machine(node: Node) -> None:
     assert "--python" in node.run(*proof).stdout
     assert node.run(*proof, "--python", "alone.py").stdout.startswith("not comparable")
     listed = node.output("proof", "pack", *proof[1:], "--python", "report.py")
-    assert "job/main.py" in listed and "the runtime python-data@3" in listed, listed
+    assert "job/main.py" in listed and "the runtime python-data@4" in listed, listed
     ran = node.run("verify", "sales.csv.proof.zip")
-    assert ran.stdout == "agree\n" and "`python-data@3`, given the script `job/main.py`, read" in ran.stderr, ran
+    assert ran.stdout == "agree\n" and "`python-data@4`, given the script `job/main.py`, read" in ran.stderr, ran
     assert "module get python-data" in node.run("--data-dir", "new", "verify", "sales.csv.proof.zip").stdout
 
 

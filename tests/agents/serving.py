@@ -76,7 +76,7 @@ def python_client(node: Node, url: str, buyer: str) -> None:
     with mock.patch.dict(os.environ, TZ="Asia/Tokyo"):
         assert not session.run_python(f"{IN_TOKYO}; x = 6").failed
     result = session.run_python("import os; x = 7; large = os.urandom(1 << 20) * 80; print('shown')")
-    assert result.stdout.startswith("shown\n[the variables are as they were") and not result.failed, result
+    assert result.stdout.startswith("shown\n[the variables are as they were") and result.failed, result
     assert session.run_python("x * 7").stdout == "42\n" and session.run_python("x", reset=True).failed
     with TestCase().assertRaisesRegex(ValueError, "a session holds"):
         client.run_python("1", {str(number): b"" for number in range(10_001)})

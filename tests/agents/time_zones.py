@@ -31,10 +31,10 @@ def native(zone: str) -> str:
     return subprocess.check_output([sys.executable, "-c", LOCAL_TIMES], env={"TZ": zone}, text=True)
 
 
-async def run_in(node: Node, zone: str, code: str) -> str:
+async def run_in(node: Node, zone: str, code: str, fails: bool = False) -> str:
     with mock.patch.dict(node.env, TZ=zone):
         async with connect(node, "--dir", "zones") as client:
-            return (await run(client, code))[0]
+            return (await run(client, code, fails))[0]
 
 
 async def check(node: Node) -> None:
@@ -44,8 +44,9 @@ async def check(node: Node) -> None:
         assert text.startswith(native(zone)), f"{zone}\n{text}\n{native(zone)}"
     head = json.loads((node.work / "zones/.session/000001.json").read_text())
     assert head["version"] == 3 and head["time_zone"]["name"] == "Europe/Berlin", head
-    own = "print(time.timezone); import os; os.environ['TZ'] = 'Asia/Tokyo'; time.tzset()"
-    assert "`Mars/Base` is unknown; use one like Europe/Paris]\n0\n" in await run_in(node, "Mars/Base", own)
+    assert "`Mars/Base` is unknown; use one like Europe/Paris" in await run_in(node, "Mars/Base", "1", fails=True)
+    own = "import os; os.environ['TZ'] = 'Asia/Tokyo'; time.tzset()"
+    await run_in(node, "Europe/Berlin", own)
     assert (await run_in(node, "", LOCAL_TIMES)).startswith(native("Asia/Tokyo"))
     assert node.output("verify", "zones", "--step", "1").startswith("agree")
     print("passed: time zones", flush=True)

@@ -112,7 +112,8 @@ async def sizes(node: Node) -> None:
         journal = sum(file.stat().st_size for file in (node.work / "sizes/.session").rglob("*"))
         assert journal < 48e6, "the table is stored once"
 
-        text, _ = await run(client, "table[0] = 0; large = np.ones(35 * 10**6); open('kept', 'w').write('1'); 'shown'")
+        code = "table[0] = 0; large = np.ones(35 * 10**6); open('kept', 'w').write('1'); 'shown'"
+        text, _ = await run(client, code, fails=True)
         assert "'shown'" in text and "as they were BEFORE" in text and (node.work / "sizes/kept").exists(), text
         assert (await run(client, "print(table[0], table[-1], 'large' in dir())"))[0].startswith("8.0 2999999.0 False")
 
@@ -139,7 +140,20 @@ async def released_session(node: Node) -> None:
             assert expected in text, text
 
 
+async def new_sessions_differ(node: Node) -> None:
+    """The time of a step changes its random bytes too, but only the nonce makes them unpredictable."""
+    draws, nonces = [], []
+    for directory in "one", "other":
+        async with connect(node, "--dir", directory) as client:
+            for _ in range(2):
+                text, _ = await run(client, "import secrets, uuid; print(secrets.token_hex(), uuid.uuid4())")
+                draws += text.split()[:2]
+        nonces += [json.loads(head.read_text())["nonce"] for head in (node.work / directory).glob(".session/0*.json")]
+    assert len(set(draws)) == 8 and len(set(nonces)) == 4, (draws, nonces)
+
+
 async def check(node: Node) -> None:
+    await new_sessions_differ(node)
     await all_kinds(node)
     await interrupted_step(node)
     await two_agents_and_an_edit(node)

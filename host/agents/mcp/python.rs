@@ -38,10 +38,13 @@ struct PythonArguments {
 impl PythonTool {
     async fn runtime(&self) -> anyhow::Result<StoredRuntime> {
         let tool = self.clone();
-        blocking(move || tool.runtimes.find(&tool.runtime)).await?.map_err(|error| {
-            let remedy = format!("{error:#}").replace("`node ", &format!("`{} ", self.program));
-            anyhow!("{remedy}. Ask the user to do that, and then call again")
-        })
+        blocking(move || tool.runtimes.find(&tool.runtime)).await?.map_err(|it| self.for_user(&it))
+    }
+
+    /// Words an error whose remedy is a command, which only the user can run.
+    fn for_user(&self, error: &anyhow::Error) -> anyhow::Error {
+        let remedy = format!("{error:#}").replace("`node ", &format!("`{} ", self.program));
+        anyhow!("{remedy}. Ask the user to do that, and then call again")
     }
 
     pub(super) async fn description(&self) -> Tool {
@@ -88,6 +91,7 @@ impl PythonTool {
             reset,
             agent: agent.clone(),
             names_version: self.runtime.token().is_some(),
+            outdated: runtime.check_choice(&self.runtime).err().map(|it| self.for_user(&it)),
             time_zone: self.time_zone.clone(),
         };
         let report = self.session.run(client, &self.runtimes, runtime, limits, call).await;

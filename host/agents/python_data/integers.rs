@@ -116,6 +116,22 @@ fn check_arithmetic(patch: &mut ModulePatch<'_>) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Lets the 32-bit loops of `reduce`, `accumulate` and `at` signal an overflow too.
+pub fn check_folds(patch: &mut ModulePatch<'_>) -> anyhow::Result<()> {
+    patch.link(include_str!("v4/integers.wat"))?;
+    for ty in ["INT", "LONG"] {
+        for (number, operation) in ["add", "subtract", "multiply"].into_iter().enumerate() {
+            let check = format!("{THREE} i32.const {number} call $check_fold");
+            patch.prepend(&format!("{ty}_{operation}"), &check)?;
+            let apply = format!(
+                "local.get 1 local.get 2 local.get 3 i32.const {number} call $apply_at i32.const 0"
+            );
+            patch.prepend(&format!("{ty}_{operation}_indexed"), &format!("{apply} return"))?;
+        }
+    }
+    Ok(())
+}
+
 /// Lets a cast signal that it cuts an int64, and treat a NaN or a large float as x86-64 does.
 fn check_casts(patch: &mut ModulePatch<'_>) -> anyhow::Result<()> {
     let mut truncations = 0;

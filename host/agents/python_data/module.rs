@@ -27,6 +27,16 @@ pub fn version_2(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
 }
 
 pub fn version_3(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
+    patch_3(wasm)?.finish()
+}
+
+pub fn version_4(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
+    let mut patch = patch_3(wasm)?;
+    integers::check_folds(&mut patch)?;
+    patch.finish()
+}
+
+fn patch_3(wasm: &[u8]) -> anyhow::Result<ModulePatch<'_>> {
     let mut patch = ModulePatch::of(wasm)?;
     integers::widen(&mut patch)?;
     counters::widen(&mut patch)?;
@@ -43,7 +53,7 @@ pub fn version_3(wasm: &[u8]) -> anyhow::Result<Vec<u8>> {
     connect_driver(&mut patch)?;
     patch.prepend("_initialize", "call $load_image br_if 0")?;
     patch.prepend("run", "call $write_image_if_asked")?;
-    patch.finish()
+    Ok(patch)
 }
 
 /// Adds the calls of a linked `state.wat`, and the other changes that `node_runtime` needs.

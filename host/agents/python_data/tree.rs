@@ -52,8 +52,8 @@ pub const DRIVER_2: Driver = &[
 ];
 
 macro_rules! changed {
-    ($name:literal) => {
-        (concat!("node_runtime/", $name), include_str!(concat!("v3/node_runtime/", $name)))
+    ($version:literal, $name:literal) => {
+        (concat!("node_runtime/", $name), include_str!(concat!($version, "/node_runtime/", $name)))
     };
 }
 
@@ -63,12 +63,23 @@ pub const CHANGES_3: Driver = &[
         "from node_runtime import image, script, time_zone\n\
         image.resume()\ntime_zone.tzset()\nscript.main()\n",
     ),
-    changed!("image.py"),
-    changed!("counters.py"),
-    changed!("time_zone.py"),
-    changed!("reloading.py"),
-    changed!("step.py"),
-    changed!("preload.py"),
+    changed!("v3", "image.py"),
+    changed!("v3", "counters.py"),
+    changed!("v3", "time_zone.py"),
+    changed!("v3", "reloading.py"),
+    changed!("v3", "step.py"),
+    changed!("v3", "preload.py"),
+];
+
+pub const CHANGES_4: Driver = &[
+    (
+        "preload.py",
+        "import sys\nsys.path.append('/runtime')\n\
+        import node_runtime.preload, node_runtime.strict\n",
+    ),
+    changed!("v4", "failure.py"),
+    changed!("v4", "overflow.py"),
+    changed!("v4", "strict.py"),
 ];
 
 /// A file of one of the `drivers` replaces that of an earlier one.

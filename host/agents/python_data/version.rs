@@ -4,7 +4,9 @@ use anyhow::{Context as _, ensure};
 use compute_base::digest::Digest;
 
 use crate::python_data::module;
-use crate::python_data::tree::{CHANGES_3, DRIVER_1, DRIVER_2, Driver, append_image, root_tree};
+use crate::python_data::tree::{
+    CHANGES_3, CHANGES_4, DRIVER_1, DRIVER_2, Driver, append_image, root_tree,
+};
 use crate::python_data::wheel::{Wheel, read_zip};
 
 /// The name of the newest version.
@@ -103,7 +105,7 @@ const FACTS_2: &str = "Versions: Python 3.15, numpy 2.5, pandas 3.0, matplotlib 
     user to convert the file with `node convert FILE --to png`. There is no Parquet: ask for \
     CSV. For SQL, use sqlite3. The clock does not measure work, so code cannot be timed.";
 
-pub static VERSIONS: [Version; 3] = [
+pub static VERSIONS: [Version; 4] = [
     Version {
         name: "python-data@1",
         wheels: &[INTERPRETER],
@@ -143,12 +145,26 @@ pub static VERSIONS: [Version; 3] = [
         packages: &PACKAGES,
         keeps_state: true,
         step_version: Some(3),
+        defect: Some("arithmetic on indices and counts can overflow without an error"),
+        facts: &[FACTS_2],
+    },
+    Version {
+        name: "python-data@4",
+        wheels: &WHEELS_2,
+        patch: module::version_4,
+        drivers: &[DRIVER_2, CHANGES_3, CHANGES_4],
+        has_image: true,
+        module: "d344d4f516e807ec7aa8f3ba1ffa0fc141bb9c5973b43ac37d154ae23238ecb6",
+        root: "9ba838cf07fe75c300151e20133670174cc606ee40642e2167e9a7ee04963982",
+        packages: &PACKAGES,
+        keeps_state: true,
+        step_version: Some(3),
         defect: None,
         facts: &[FACTS_2],
     },
 ];
 
-pub static NEWEST: &Version = &VERSIONS[2];
+pub static NEWEST: &Version = &VERSIONS[3];
 
 pub struct BuiltRuntime {
     pub module: Vec<u8>,
