@@ -26,6 +26,7 @@ const WORKLOADS: &[(&str, &str)] = &[
     ("language", "98bf6f001abc5a1d4003b905d9d8838fe8f45e8413d1f13e966116a49c0149da"),
     ("language", "4679712168f2f5aa8169b408ee5845a057de1446bcd8dbac30dc1c3fb43f16de"),
     ("language", "f7c09391369b9f87616c95db822d4b89e13855a8f311e3615d2027575b5a76de"),
+    ("language", "bf8c10eb6e97379f5f455ffd759486b8321943723a3b3c68f32818e5a14b9b3f"),
     ("onnx", "3c9091779dfd5ac072f4e19dbb2078ab4eb827e934016aaa70c87df396a745da"),
     ("onnx", "663922b94f70d8fbd76cae90a1f65f1ee98adfd5ad790f76d59b45810fb2dc87"),
     ("onnx", "8ab79eed2675022bdc53bee14c2a09ee2b3114ab28485a2c6a4aab486c42058e"),

@@ -136,6 +136,17 @@ pub fn is_subtitles(arguments: &[String]) -> bool {
     matches!(extension_of_format(arguments), "srt" | "vtt")
 }
 
+/// Returns whether the workload `language` has marked a row of this table as failed. The log says
+/// why, but it may be cut.
+pub fn has_failed_row(table: &[u8]) -> bool {
+    let mut is_in_quotes = false;
+    table.split(|byte| *byte == b'\n').any(|line| {
+        is_in_quotes = line.iter().fold(is_in_quotes, |is_in, byte| is_in != (*byte == b'"'));
+        let before = line.trim_ascii_end().strip_suffix(b"#N/A");
+        !is_in_quotes && matches!(before, Some([.., b',' | b';' | b'\t' | b'|']))
+    })
+}
+
 /// Returns the extension for an output table: `tsv` if its input has that, otherwise `csv`.
 pub fn extension_of_table(file: &Path) -> &'static str {
     match file.extension() {

@@ -121,7 +121,7 @@ impl<'a> InferReporter<'a> {
         let (origin, input) = (self.new_files.origin([file]), run.result.proof.job().input.blake3);
         let path = match (there, &run.result.output) {
             (Some((path, _)), _) => {
-                origin.claim(&path, &claimed.blake3, input)?;
+                let _claim = origin.claim(&path, &claimed.blake3, input)?;
                 path
             }
             (None, output) => {
@@ -129,7 +129,7 @@ impl<'a> InferReporter<'a> {
                 let extension =
                     self.extension_for(file).unwrap_or_else(|| output::extension(output));
                 let path = output::path(stem, extension);
-                origin.claim(&path, &claimed.blake3, input)?;
+                let _claim = origin.claim(&path, &claimed.blake3, input)?;
                 self.new_files.write(&path, output)?;
                 path
             }
@@ -189,6 +189,19 @@ impl<'a> InferReporter<'a> {
         Ok((line, bytes, was_there))
     }
 
+    fn has_failed_row(&self, file: &Path, run: &RunAnswer) -> anyhow::Result<bool> {
+        let arguments = self.args.arguments();
+        if !arguments.iter().any(|it| it == "lines" || it.starts_with("column=")) {
+            return Ok(false);
+        }
+        if let Some(table) = &run.result.output {
+            return Ok(output::has_failed_row(table));
+        }
+        // An output that was there already has not been sent.
+        let (path, _) = self.existing(file).context("the node returned no output")?;
+        Ok(output::has_failed_row(&std::fs::read(path)?))
+    }
+
     /// Ends a line of streamed text that got no proof.
     fn end_line(&self) -> anyhow::Result<()> {
         let has_begun = self.stream.as_ref().is_some_and(TerminalStream::has_begun);
@@ -232,9 +245,7 @@ impl BatchReporter for InferReporter<'_> {
         let (end, line, bytes) = match &processed {
             Ok((line, bytes, was_there)) => {
                 let end = match &result {
-                    Ok(run) if notes::has_failed_row(&run.result.log) => {
-                        FileEnd::Failed(ExitStatus::No)
-                    }
+                    Ok(run) if self.has_failed_row(file, run)? => FileEnd::Failed(ExitStatus::No),
                     _ if *was_there => FileEnd::WasThere,
                     _ => FileEnd::Done,
                 };

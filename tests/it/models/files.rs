@@ -61,9 +61,16 @@ fn safetensors_come_before_an_export_beside_them() {
 fn a_row_without_an_output_fails_the_command() {
     let here = Workplace::new();
     alphabet(&here);
-    for (line, code) in [("c".to_owned(), 0), ("a".repeat(600), 1)] {
-        here.file("rows.txt", format!("{line}\nw\n"));
-        let ran = here.run("infer alphabet rows.txt --lines --arg max_tokens=2");
-        assert!(ran.code == code && ran.stdout.contains("w,ab"), "{ran:?}");
+    // The notes on these rows displace the one on the failed row from the log.
+    let later = "w\n".repeat(1_500);
+    for (line, code) in [("c,#N/A".to_owned(), 0), ("a".repeat(600), 1)] {
+        here.file("rows.txt", format!("{line}\n{later}"));
+        for out in ["", " --out out", " --out out"] {
+            let ran = here.run(&format!("infer alphabet rows.txt --lines --arg max_tokens=2{out}"));
+            assert_eq!(ran.code, code, "{out}: {ran:?}");
+        }
+        let table = std::fs::read_to_string(here.path("out/rows.txt.csv")).unwrap();
+        assert_eq!(table.matches("\nw,ab").count(), 1_500);
+        assert_eq!(table.contains("a,#N/A\n"), code == 1);
     }
 }

@@ -153,6 +153,17 @@ fn proofs_of_f98a293d_are_verified() {
     verify("clip.webm", &["clip.mp4", "--parts", "1"]);
 }
 
+#[test]
+fn a_completion_of_b6c19bde_is_verified() {
+    let here = unpack("ae8376b4-proofs", Workplace::sharing_code());
+    add_released_module(&here, "b6c19bde", "language");
+    let proof = root().join("tests/releases/b6c19bde/prompt.txt.proof").display().to_string();
+    let job = ["prompt.txt", "--model", "sliding.gguf", "--arg", "max_tokens=3"];
+    let verified =
+        here.node([&["verify", &proof, "--engines", verify_engine()], &job[..]].concat());
+    assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
+}
+
 /// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
 #[test]
 fn an_inference_of_b6c19bde_is_verified() {

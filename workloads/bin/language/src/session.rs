@@ -19,6 +19,9 @@ use crate::transcriber::Transcriber;
 /// Number of table rows in one encoder batch.
 const BATCH_ROWS: usize = 16;
 
+/// Each added cell of a row whose input is invalid. Spreadsheets and pandas read it as missing.
+const NO_OUTPUT: &str = "#N/A";
+
 #[derive(Debug)]
 pub struct Session {
     options: Options,
@@ -105,7 +108,7 @@ impl Session {
         let mut index = 0;
         for rows in texts.chunks(batch_rows) {
             let inputs: Vec<&[&str]> = rows.iter().flatten().map(Vec::as_slice).collect();
-            let mut outputs = self.cells(&inputs)?.into_iter();
+            let mut outputs = self.cells(&inputs, columns.len())?.into_iter();
             for texts in rows {
                 let output = texts.as_ref().and_then(|_| outputs.next());
                 let cells = output.unwrap_or_else(|| vec![String::new(); columns.len()]);
@@ -126,8 +129,8 @@ impl Session {
         }
     }
 
-    /// Returns the output cells of each row. A row with an invalid input gets none.
-    fn cells(&self, rows: &[&[&str]]) -> Result<Vec<Vec<String>>, Failure> {
+    /// Returns the `width` output cells of each row.
+    fn cells(&self, rows: &[&[&str]], width: usize) -> Result<Vec<Vec<String>>, Failure> {
         let outputs = match &self.model {
             Model::Pipeline(pipeline) => pipeline.cells(rows),
             Model::Embedder(embedder) => embedder.cells(rows),
@@ -140,7 +143,7 @@ impl Session {
         let cells = |output| match output {
             Err(Failure::Input(reason)) if !reason.starts_with(VOCABULARY_MISMATCH) => {
                 eprintln!("note: a row has no output: {reason}");
-                Ok(vec![])
+                Ok(vec![NO_OUTPUT.into(); width])
             }
             cells => cells,
         };
