@@ -78,7 +78,8 @@ impl ResultFiles {
         if !has_proof {
             self.new_files.check_write(&layout.proof(), &proof)?;
         }
-        self.origin(file).claim(&layout.proof(), &digest, result.proof.job().input.blake3)?;
+        let content = result.proof.job().input.blake3;
+        let _claim = self.origin(file).claim(&layout.proof(), &digest, content)?;
         // The output is first, because it fails most often. The former proof then stays.
         self.write_output(&layout, result)?;
         match certificate {

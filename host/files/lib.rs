@@ -38,7 +38,7 @@ pub use self::listing::{PackedDirectory, TreeOrigin};
 pub use self::lists::FileLists;
 pub use self::made_files::MadeFiles;
 pub use self::new_files::{ExistingFile, NewContent, NewFiles};
-pub use self::origins::ResultOrigin;
+pub use self::origins::{ResultClaim, ResultOrigin};
 pub use self::output_directory::TEMPORARY;
 pub use self::progress::{BatchProgress, WorkBar};
 pub use self::spool::Spool;

@@ -3,7 +3,7 @@
 
 use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
-use std::fs::{self, DirBuilder, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
@@ -55,6 +55,14 @@ impl MadeFiles {
         known.contains(digest)
     }
 
+    /// Waits for the lock of `key`, which lasts until the file is closed. The lists serve as locks,
+    /// so a command may hold only one.
+    pub(crate) fn lock(&self, key: &Digest) -> io::Result<File> {
+        let file = self.open(&self.list_of(key))?;
+        file.lock()?;
+        Ok(file)
+    }
+
     /// Creates the list from the outputs in the proofs of an earlier release, which kept no list.
     pub fn create(&self, proved: impl Iterator<Item = Digest>) -> io::Result<()> {
         if self.former.exists() || self.directory.exists() {
@@ -82,14 +90,18 @@ impl MadeFiles {
 
     fn append(&self, list: &Path, lines: &str) -> io::Result<()> {
         pause::wait_for_backup();
-        let open = || private_file::open(list, OpenOptions::new().append(true).create(true));
-        let mut file = open().or_else(|_| self.create_directory().and_then(|()| open()))?;
+        let mut file = self.open(list)?;
         file.write_all(lines.as_bytes())?;
         if file.metadata()?.len() > LIST_BYTES_MAX {
             let lines = private_file::read(list, u32::MAX.into())?;
             private_file::replace(list, &lines[lines.len() / LINE_BYTES / 2 * LINE_BYTES..])?;
         }
         Ok(())
+    }
+
+    fn open(&self, list: &Path) -> io::Result<File> {
+        let open = || private_file::open(list, OpenOptions::new().append(true).create(true));
+        open().or_else(|_| self.create_directory().and_then(|()| open()))
     }
 
     /// Fails without a state directory, because a command that only writes a file creates no node.

@@ -4,6 +4,8 @@
 //! An input is the same if its absolute path is, or its path from the result, as after a move of
 //! the whole project, or its content. A result of unknown origin belongs to any input.
 
+use std::fs::File;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
@@ -11,9 +13,14 @@ use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::digest_of;
 use compute_proof::{JSON_BYTES_MAX, SliceProof};
+use rustix::fs::FsWord;
 
 use crate::made_files::MadeFiles;
 use crate::used_files::directory_of;
+
+/// The file systems of cards, sticks and discs: FAT, exFAT, ISO 9660 and UDF.
+const OF_MEDIA: [FsWord; 4] = [0x4d44, 0x2011_bab0, 0x9660, 0x1501_3346];
+const FUSE: FsWord = 0x6573_5546;
 
 pub struct ResultOrigin<'a> {
     made: &'a MadeFiles,
@@ -21,6 +28,12 @@ pub struct ResultOrigin<'a> {
     sources: Vec<&'a Path>,
     /// Distinguishes the results of one path.
     args: &'a [u8],
+}
+
+/// While this exists, another command waits to claim the same result.
+#[must_use]
+pub struct ResultClaim {
+    _lock: Option<File>,
 }
 
 /// A fact about a result. Its [mark](Self::mark) is in the lists of [`MadeFiles`].
@@ -62,7 +75,15 @@ impl<'a> ResultOrigin<'a> {
 
     /// Records that the file with the digest `new`, which is about to be written to `result`, is of
     /// this input. Fails if another command has meanwhile written the result of another input.
-    pub fn claim(&self, result: &Path, new: &Digest, content: Digest) -> anyhow::Result<()> {
+    pub fn claim(
+        &self,
+        result: &Path,
+        new: &Digest,
+        content: Digest,
+    ) -> anyhow::Result<ResultClaim> {
+        let name = result.file_name().unwrap_or_default().as_encoded_bytes();
+        // Without the lists, no origin is known anyway.
+        let claim = ResultClaim { _lock: self.made.lock(&Digest::of(name)).ok() };
         let there = digest_of_file(result);
         if let Some(there) = there.filter(|there| there != new) {
             self.check_file(result, &there, || Some(content))?;
@@ -78,7 +99,7 @@ impl<'a> ResultOrigin<'a> {
         let mut marks = facts.iter().map(|fact| fact.mark(new)).filter(|mark| !is_recorded(mark));
         // If this fails, the origin stays unknown.
         let _ = marks.try_for_each(|mark| self.made.add(&mark));
-        Ok(())
+        Ok(claim)
     }
 
     fn check_file(
@@ -119,6 +140,9 @@ impl<'a> ResultOrigin<'a> {
         let Ok(absolute) = source.canonicalize() else {
             return vec![OriginFact::Path(with_args(source))];
         };
+        if is_on_other_medium(&absolute, result) {
+            return Vec::new();
+        }
         let mut facts = vec![OriginFact::Path(with_args(&absolute))];
         facts.extend(path_from(result, source).map(|it| OriginFact::RelativePath(with_args(&it))));
         facts
@@ -137,6 +161,22 @@ impl OriginFact {
         };
         Digest::of(&[kind, result.as_bytes(), value].concat())
     }
+}
+
+/// Returns whether `source` is on a removable medium that the result is not on. Its path then says
+/// nothing, because the next card is mounted at the same place, and has the same names.
+fn is_on_other_medium(source: &Path, result: &Path) -> bool {
+    let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
+    let (Some(of_source), Ok(result)) = (device(source), std::path::absolute(result)) else {
+        return false;
+    };
+    if result.ancestors().find_map(device) == Some(of_source) {
+        return false;
+    }
+    // A driver in user space may stand in for any of those, and then has a block device.
+    let has_block_device = rustix::fs::major(of_source) != 0;
+    rustix::fs::statfs(source)
+        .is_ok_and(|it| OF_MEDIA.contains(&it.f_type) || it.f_type == FUSE && has_block_device)
 }
 
 /// Returns the path of `source` from the directory of `result`. A link stands for itself, because

@@ -234,7 +234,7 @@ impl<'a> ConvertReporter<'a> {
         if self.args.proof {
             let signed = answer.result.proof.to_bytes();
             let origin = self.new_files.origin([source.file.as_path()]);
-            origin.claim(&proof, &Digest::of(&signed), content)?;
+            let _claim = origin.claim(&proof, &Digest::of(&signed), content)?;
             self.new_files.write(&proof, &signed)?;
         } else if !was_there {
             self.new_files.remove(&proof)?;

@@ -294,7 +294,8 @@ impl SplitCommand<'_> {
         output_warnings(&proof, &joined)?.iter().for_each(|it| print_error("warning", it));
         let signed = proof.to_bytes()?;
         let content = inputs::content_of(proof.parts.iter().map(|it| it.job().input.blake3));
-        job.origin(&self.new_files).claim(&layout.proof(), &Digest::of(&signed), content)?;
+        let origin = job.origin(&self.new_files);
+        let _claim = origin.claim(&layout.proof(), &Digest::of(&signed), content)?;
         let mut digest = self.copy(&joined, &proof.joined_beside(&layout.proof()))?;
         match reduced {
             Some(output) => {

@@ -154,7 +154,8 @@ impl Sources {
     ) -> anyhow::Result<Vec<NewFile>> {
         let there = |(_, path): (_, PathBuf)| {
             let digest = digest_of(&mut File::open(&path)?)?;
-            new_files.origin([source.file.as_path()]).claim(&path, &digest, content)?;
+            let _claim =
+                new_files.origin([source.file.as_path()]).claim(&path, &digest, content)?;
             let bytes = path.metadata()?.len();
             Ok(NewFile { path, bytes, was_there: true })
         };
@@ -239,7 +240,8 @@ impl Sources {
                     path.display()
                 );
             }
-            new_files.origin([source.file.as_path()]).claim(&path, &Digest::of(bytes), content)?;
+            let origin = new_files.origin([source.file.as_path()]);
+            let _claim = origin.claim(&path, &Digest::of(bytes), content)?;
             new_files.write(&path, bytes)?;
             NewFiles::copy_time(&source.file, &path);
             written.push(NewFile { path, bytes: bytes.len() as u64, was_there: false });

@@ -158,7 +158,7 @@ impl VideoCommand<'_> {
         if let Some(there) = there
             && let Some(known) = self.known_video(video, &conversion, &there)?
         {
-            origin.claim(&video.path, &there, source)?;
+            let _claim = origin.claim(&video.path, &there, source)?;
             return Ok(known);
         }
         let order = VideoOrder {
@@ -180,7 +180,7 @@ impl VideoCommand<'_> {
         drop(to);
         // A video that stays keeps its proof.
         self.new_files.check_place(&video.path, &digest)?;
-        origin.claim(&video.path, &digest, source)?;
+        let _claim = origin.claim(&video.path, &digest, source)?;
         let proof_path = ResultLayout::named(&video.path).proof();
         if self.args.proof {
             self.new_files.write(&proof_path, &concatenated.proof()?.to_bytes()?)?;

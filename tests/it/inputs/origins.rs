@@ -2,9 +2,10 @@
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use super::{ends, read, with_files};
-use crate::support::{TestNode, Workplace, root};
+use crate::support::{Ran, TestNode, Workplace, precompiled_node, require, root};
 
 const REFUSAL: &str = "is the result of another file";
 
@@ -109,4 +110,51 @@ fn one_refused_input_keeps_the_others_from_running() {
     ends(&here, "run copy.wat jan --out out", 0);
     here.run("run copy.wat feb --out out").is_error(REFUSAL);
     assert!(!here.path("out/a.proof").exists());
+}
+
+#[test]
+fn of_simultaneous_commands_only_one_writes_a_result() {
+    let here = with_files("");
+    let months = 0..8;
+    for round in 0..10 {
+        let run = |month| {
+            here.file(format!("{month}/sales"), format!("{month}\n"));
+            here.run(&format!("run copy.wat {month}/sales --out out{round}")).code == 0
+        };
+        let written: Vec<_> = std::thread::scope(|scope| {
+            let runs: Vec<_> = months.clone().map(|it| scope.spawn(move || run(it))).collect();
+            let runs = months.clone().zip(runs);
+            runs.filter_map(|(month, run)| run.join().unwrap().then_some(month)).collect()
+        });
+        let output = read(&here, &format!("out{round}/sales.output"));
+        assert_eq!(written, [output.trim().parse::<i32>().unwrap()]);
+    }
+}
+
+#[test]
+fn the_next_card_at_a_mount_point_has_other_files() {
+    if !["mount", "loop-devices", "fuse", "mkfs.exfat", "mount.exfat-fuse"].into_iter().all(require)
+    {
+        return;
+    }
+    let here = with_files("");
+    here.sparse("first", 16 << 20);
+    here.sparse("second", 16 << 20);
+    let script = "exec 2>&1; mkdir card; for image in first second; do (
+        set -e; mkfs.exfat $image >/dev/null
+        loop=$(losetup --find --show $image); trap 'umount card; losetup --detach $loop' EXIT
+        mount.exfat-fuse $loop card >/dev/null; echo $image > card/IMG_0001
+        for out in out out card/out; do
+            $NODE run copy.wat card/IMG_0001 --out $out >/dev/null || echo $image fails in $out
+        done
+        echo edited >> card/IMG_0001; $NODE run copy.wat card/IMG_0001 --out card/out >/dev/null
+        echo $image is done
+    ); done";
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).current_dir(here.path("")).env("NODE", precompiled_node());
+    let ran = Ran::of(shell);
+    let ends: Vec<_> = ran.stdout.lines().filter(|line| !line.contains(':')).collect();
+    let refused = "second fails in out";
+    assert_eq!(ends, ["first is done", refused, refused, "second is done"], "{ran:?}");
+    assert_eq!(read(&here, "out/IMG_0001.output"), "first\n");
 }
