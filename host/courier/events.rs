@@ -302,7 +302,7 @@ pub(super) fn report_notices(
                 unpublished.entry(peer(destination)).or_default().push(name);
                 continue;
             }
-            DeliveryNotice::Unconfirmed { destination } => CourierEvent::Warning {
+            DeliveryNotice::Unconfirmed { destination } => CourierEvent::Problem {
                 what: format!(
                     "`{}` has the bytes, but has not confirmed names, order, times and modes, so \
                     private files may be readable there; its node is older than 0.5.0, or a proxy \

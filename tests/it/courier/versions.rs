@@ -101,7 +101,7 @@ fn media_that_arrive_out_of_order_are_sorted_or_reported() {
             destination.run(&format!("import {stick}")).output();
         }
         assert_eq!(newest(&destination), [expected]);
-        assert_eq!(carrier.run("import early").code, 0);
+        assert_eq!(carrier.run("import early").code, code);
         let ran = carrier.run("import late");
         assert_eq!((ran.code, ran.stderr.contains("send it again")), (code, code == 1), "{ran:?}");
         assert_eq!(carrier.json("send bundle.bin")[0]["was"] == "new", !knows_versions);
@@ -125,12 +125,12 @@ fn a_missing_confirmation_is_reported_and_a_false_one_retried() {
         reply.to_bytes()
     }));
     carrier.send(b"B", "--name other");
-    // The warning waits for a command, also if the node has delivered by itself.
+    // The error waits for a command, also if the node has delivered by itself.
     let _serving = carrier.serve();
     wait_until("the deliveries", || carrier.credit().1 == 2);
-    for count in [1, 0] {
+    for code in [1, 0] {
         let ran = carrier.run("flush");
-        assert_eq!((ran.code, ran.stderr.matches("has not confirmed").count()), (0, count));
+        assert_eq!((ran.code, ran.stderr.contains("has not confirmed")), (code, code == 1));
     }
 }
 
