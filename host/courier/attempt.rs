@@ -308,15 +308,10 @@ impl Courier {
         to: &Peer,
         breaker: &Mutex<CircuitBreaker>,
     ) -> Result<AttemptOutcome, CourierError> {
-        let (record, had_failed) = {
-            let mut breaker = breaker.lock();
-            let had_failed = breaker.failures() > 0;
-            breaker.record_success();
-            (breaker.record().clone(), had_failed)
-        };
-        if had_failed {
+        if breaker.lock().record_success() {
             tracing::info!(destination = %to.name, "a destination accepts bundles again");
         }
+        let record = breaker.lock().record().clone();
         let (courier, to) = (self.clone(), to.clone());
         match blocking(move || courier.settle(&receipt, &reply, &to, Some(&record))).await?? {
             Some(credit) => Ok(AttemptOutcome::Forwarded { credit }),

@@ -100,9 +100,12 @@ impl CircuitBreaker {
         &self.record
     }
 
-    /// Closes the breaker, because the destination has acknowledged a delivery.
-    pub const fn record_success(&mut self) {
+    /// Closes the breaker, because the destination has acknowledged a delivery. Returns whether it
+    /// had failed before.
+    pub const fn record_success(&mut self) -> bool {
+        let had_failed = self.record.failures > 0;
         (self.record.failures, self.record.not_before_ms, self.is_closed) = (0, 0, true);
+        had_failed
     }
 
     /// Opens the breaker, unless only the receipt has failed. `random` must be 64 uniform bits.

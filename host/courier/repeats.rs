@@ -72,13 +72,8 @@ impl Courier {
         receipt: &Receipt,
         breaker: &Mutex<CircuitBreaker>,
     ) -> Result<(), CourierStoreError> {
-        let (record, had_failed) = {
-            let mut breaker = breaker.lock();
-            let had_failed = breaker.failures() > 0;
-            breaker.record_success();
-            (breaker.record().clone(), had_failed)
-        };
-        if had_failed {
+        if breaker.lock().record_success() {
+            let record = breaker.lock().record().clone();
             self.store.record_breaker(&record)?;
         }
         // A `send` may be about to take this receipt for its own.
