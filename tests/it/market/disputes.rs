@@ -9,7 +9,7 @@ use compute_media::VideoProof;
 use super::{at_once, charge};
 use crate::support::fixtures::{self, ECHO};
 use crate::support::seller::{Seller, money, new_bearer};
-use crate::support::{TestNode, Workplace, noise, root};
+use crate::support::{Ran, TestNode, Workplace, noise, root};
 
 const TRANSCODE: &str = "workload=transcode";
 
@@ -158,8 +158,8 @@ fn a_dispute_sends_all_parts_of_its_job() {
     assert!(lost.code == 1 && lost.stdout.starts_with("confirmed"), "{lost:?}");
 }
 
-#[test]
-fn the_false_part_of_a_split_job_is_refunded() {
+/// Disputes a split job of two parts with these false ones, of which only the first was charged.
+fn dispute_parts(false_parts: &[usize]) -> Ran {
     let seller = Seller::started_by(TestNode::start_in);
     seller.deposit("20", "first");
     let maker = Workplace::new();
@@ -167,17 +167,31 @@ fn the_false_part_of_a_split_job_is_refunded() {
     maker.run("run --json --workload transcode --split 16 data --out .").output();
     let path = maker.path("data.proof");
     let mut split = compute_host::split::SplitProof::read(&path).unwrap();
-    let mut run = fixtures::execution(Outcome::Done, split.parts[1].proof().unwrap());
-    run.usage.gas = split.parts[1].claim().gas() + 1;
-    let job = split.parts[1].job().clone();
-    split.parts[1] = fixtures::proof(split.parts[1].slice_id().clone(), job, &run);
+    for &index in false_parts {
+        let part = &mut split.parts[index];
+        let mut run = fixtures::execution(Outcome::Done, part.proof().unwrap());
+        run.usage.gas = part.claim().gas() + 1;
+        *part = fixtures::proof(part.slice_id().clone(), part.job().clone(), &run);
+    }
     std::fs::write(&path, split.to_bytes().unwrap()).unwrap();
     std::fs::remove_file(maker.path("data.output")).unwrap();
 
-    let seller = seller.sell(&split.parts[1..], TestNode::start_in);
+    let seller = seller.sell(&split.parts[..1], TestNode::start_in);
     let paths = [path, maker.path("data")].map(|path| path.display().to_string());
     let disputed =
         buyer_of(&seller).node(["account", "dispute", &paths[0], &paths[1], "--on", "studio"]);
-    assert!(disputed.code == 0 && disputed.stdout.starts_with("refuted"), "{disputed:?}");
+    assert!(disputed.stdout.starts_with("refuted"), "{disputed:?}");
     assert_eq!(seller.kinds(), ["deposit", "charge", "refund"]);
+    disputed
+}
+
+#[test]
+fn the_false_part_of_a_split_job_is_refunded() {
+    assert_eq!(dispute_parts(&[0]).code, 0);
+}
+
+#[test]
+fn a_dispute_that_leaves_out_a_false_part_fails() {
+    let ran = dispute_parts(&[0, 1]);
+    assert!(ran.code == 2 && ran.stderr.contains("not all jobs were checked"), "{ran:?}");
 }

@@ -3,7 +3,7 @@
 use std::fs;
 use std::process::Command;
 
-use super::{COPY, FolderPair};
+use super::{COPY, FolderPair, Side};
 use crate::support::{Ran, noise, wait_until};
 
 impl FolderPair {
@@ -143,4 +143,29 @@ fn a_backup_also_warns_of_a_pruned_file_that_was_sent_whole() {
         let backup = pair.bob.here.run(&format!("backup {copy}"));
         assert_eq!(backup.stderr.contains("only in the inbox"), warns, "{options}");
     }
+}
+
+#[test]
+fn an_import_fails_if_an_increment_lacks_its_content() {
+    let (alice, bob) = Side::pair("");
+    alice.add_peer("bob", &bob.key(), "http://127.0.0.1:1");
+    bob.configure("inbox = '../in'");
+    let stick = alice.here.path("stick").display().to_string();
+    fs::create_dir(&stick).unwrap();
+    let exchange = || {
+        alice.succeeds("send field --incremental");
+        alice.succeeds(&format!("export {stick}"));
+        let imported = bob.run(&format!("import {stick}"));
+        alice.run(&format!("import {stick}"));
+        imported
+    };
+    alice.here.file("field/photo", noise(1, 100_000));
+    assert_eq!(exchange().code, 0);
+    bob.run("prune --older-than 0s");
+    fs::remove_file(bob.here.path(format!("{COPY}/photo"))).unwrap();
+    alice.here.file("field/copy", noise(1, 100_000));
+    let ran = exchange();
+    assert!(ran.code == 1 && ran.stderr.contains("needs content that is not here"), "{ran:?}");
+    assert_eq!(exchange().code, 0);
+    assert!(fs::read(bob.here.path(format!("{COPY}/copy"))).unwrap() == noise(1, 100_000));
 }
