@@ -16,6 +16,7 @@ use crate::waiting::while_showing;
 use compute_agents::Runtimes;
 use compute_base::digest::Digest;
 use compute_jobs::job::{Allowance, JobSpec, RunSettings, Workload, built_in};
+use compute_proof::Blob;
 use compute_remote::Session;
 use compute_rerun::{Detail, EngineJob, EngineResult, JobInputs, SliceSource};
 use compute_runner::batch::{BatchRequest, GuestSource};
@@ -71,14 +72,22 @@ fn uses_slice(request: &BatchRequest, session: &Session) -> anyhow::Result<bool>
         limits: allowance.limits,
         world: WorldSettings { asset_names, ..request.world.clone() }.into(),
     };
-    let settings =
-        JobSpec { workload: Workload::Stored(guest.digest), settings }.completed().settings;
+    let spec = JobSpec { workload: Workload::Stored(guest.digest), settings }.completed();
+    // A repeat comes from the cache, and must not pay for the trials.
+    let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 }).digest();
+    let mark = |is_used: bool| {
+        Digest::of(&[&b"uses slice"[..], &[is_used.into()], job.as_bytes()].concat())
+    };
+    let marks = session.made_files();
+    if let Some(is_used) = [false, true].into_iter().find(|it| marks.contains(&mark(*it))) {
+        return Ok(is_used);
+    }
 
     let verifier = guest::verifier(session).on_all_cores();
     let run_on = |bytes: usize| {
         let inputs = JobInputs {
             slice: SliceSource::Bytes(vec![b'\n'; bytes].into()),
-            settings: settings.clone(),
+            settings: spec.settings.clone(),
             timeout_ms: Some(allowance.timeout_ms),
         };
         let job = EngineJob {
@@ -94,10 +103,12 @@ fn uses_slice(request: &BatchRequest, session: &Session) -> anyhow::Result<bool>
         }
     };
     let filled = run_on(TRIAL_BYTES)?;
-    if filled.observation.has_read_input {
-        return Ok(true);
-    }
-    let empty = run_on(0)?;
-    Ok((filled.outcome(), filled.proof, filled.output)
-        != (empty.outcome(), empty.proof, empty.output))
+    let is_used = filled.observation.has_read_input || {
+        let empty = run_on(0)?;
+        (filled.outcome(), filled.proof, filled.output)
+            != (empty.outcome(), empty.proof, empty.output)
+    };
+    // If this fails, the next command tries again.
+    let _ = marks.add(&mark(is_used));
+    Ok(is_used)
 }

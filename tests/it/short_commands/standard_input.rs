@@ -65,3 +65,17 @@ fn any_other_guest_leaves_standard_input_alone() {
         assert_eq!(piped(&here, ""), (alone, TEXT.to_owned()));
     }
 }
+
+#[test]
+fn a_repeat_needs_no_trial() {
+    let here = workplace();
+    let counting = "(func (export \"_start\") (local i32) (loop (br_if 0 (i32.lt_u
+        (local.tee 0 (i32.add (local.get 0) (i32.const 1))) (i32.const 200000000)))))";
+    here.file("guest.wat", wasi::program(counting));
+    here.run("run guest.wat --out out");
+    // A trial would not end in this time, and the guest would then get the input.
+    for options in ["", "--timeout 1ms"] {
+        let (ran, left) = piped(&here, options);
+        assert_eq!((ran.code, &*left), (0, TEXT), "{ran:?}");
+    }
+}
