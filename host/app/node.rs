@@ -38,7 +38,7 @@ use compute_runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunne
 use compute_sandbox::isolation::{Isolation, WorkerPool};
 use compute_sandbox::{Compiler, Sandbox, SandboxError, THIS_PROGRAM};
 use compute_tasks::disputes::DisputeJudge;
-use compute_tasks::handlers::HandlerStore;
+use compute_tasks::handlers::{HandlerStore, NodeUsers};
 use compute_tasks::queue::TaskStoreError;
 use compute_tasks::service::SliceService;
 use tokio::sync::watch;
@@ -233,6 +233,7 @@ impl LockedDataDir {
         let stored = directory.modules(&config).with_reserve(reserve.clone());
         let stored = stored.with_earlier_workloads(directory.proof_parts());
         let stored = if access == DirAccess::Shared { stored.shared() } else { stored };
+        let handlers = Arc::new(open_handlers(&directory, &config, &stored)?);
         let models = Arc::new(directory.models(&config).with_reserve(reserve.clone()));
         let code = CompiledCode::new(directory.cache(), cache_key, config.modules.code_bytes_max);
         let snapshots = Arc::new(code.for_snapshots());
@@ -264,7 +265,6 @@ impl LockedDataDir {
         if runner.store().is_some() {
             runner.set_output_cache(directory.outputs(&config), reserve.clone());
         }
-        let handlers = Arc::new(HandlerStore::in_state(&directory.state()));
         let runtimes = Arc::new(Runtimes::in_state(&directory.state()));
         Ok(Node {
             config,
@@ -329,6 +329,17 @@ impl LockedDataDir {
 fn signer(keyring: &Keyring) -> Result<Arc<Signer>, KeyError> {
     let (key, _) = keyring.node_key(SystemTime::now())?;
     Ok(Arc::new(Signer::new(key)))
+}
+
+fn open_handlers(
+    directory: &DataDir,
+    config: &Config,
+    stored: &StoredModules,
+) -> Result<HandlerStore, StorageError> {
+    let handlers = HandlerStore::in_state(&directory.state());
+    let users = if config.tokens.is_empty() { NodeUsers::OwnerOnly } else { NodeUsers::WithTokens };
+    handlers.migrate(stored, users)?;
+    Ok(handlers)
 }
 
 fn open_market(directory: &DataDir, config: &Config) -> Result<Arc<Market>, NodeError> {

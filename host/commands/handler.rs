@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use serde_json::json;
 
@@ -10,8 +10,8 @@ use super::pins::PinArgs;
 use super::{ExitStatus, guest, print_error, print_one};
 use compute_base::digest::Digest;
 use compute_files::tree;
-use compute_jobs::job::parse_variable;
-use compute_jobs::modules::ModuleKey;
+use compute_jobs::job::{Tenant, parse_variable};
+use compute_jobs::modules::{ModuleKey, StoredError, StoredModules};
 use compute_remote::Session;
 use compute_tasks::handlers::{HandlerSettings, HandlerStore};
 
@@ -37,6 +37,7 @@ pub fn configure(args: &HandlerArgs, json: bool, session: &Session) -> anyhow::R
     ensure!(session.remote.is_none(), "only its owner configures a node's handlers; omit --on");
     let stored = session.node.modules()?;
     let module = stored.find(&args.module).map_err(|error| guest::not_found(error, &stored))?;
+    let owner = only_owner(&args.module, &stored)?;
     let root = args.root.as_ref().map(|root| tree::read(root, None)).transpose()?;
     let root = root.map(tree::PackedTree::into_bytes);
     let mut pins = args.pins.pins();
@@ -49,7 +50,8 @@ pub fn configure(args: &HandlerArgs, json: bool, session: &Session) -> anyhow::R
         root: root.as_deref().map(Digest::of),
     };
     session.node.create()?.check(root.as_ref().map_or(0, Vec::len) as u64)?;
-    let stored = HandlerStore::in_state(&session.state).set(&module, &settings, root.as_deref());
+    let handlers = HandlerStore::in_state(&session.state);
+    let stored = handlers.set(&owner, &module, &settings, root.as_deref());
     stored.with_context(|| format!("cannot store the settings of `{}`", args.module))?;
     // Any module can answer there, so only its user knows whether it is a handler.
     if settings != HandlerSettings::default() {
@@ -73,10 +75,43 @@ pub fn configure(args: &HandlerArgs, json: bool, session: &Session) -> anyhow::R
     print_one(json, &object, &format!("{module}  {}", args.module))
 }
 
-/// Deletes the settings of a module that was removed.
-pub fn forget(module: &Digest, session: &Session) -> anyhow::Result<()> {
-    if session.remote.is_none() {
-        HandlerStore::in_state(&session.state).set(module, &HandlerSettings::default(), None)?;
+/// Returns the one owner whose handler `key` names.
+fn only_owner(key: &ModuleKey, stored: &StoredModules) -> anyhow::Result<Tenant> {
+    let owners = stored.owners(key)?;
+    if let [owner] = &owners[..] {
+        return Ok(owner.clone());
     }
-    Ok(())
+    let owners = Vec::from_iter(owners.iter().map(|it| it.token().unwrap_or("the node's owner")));
+    bail!(
+        "the module `{key}` has several owners ({}), whose handlers have separate settings; \
+        configure one by its name, which `node module list` shows; an owner without a name can add \
+        the module again with one",
+        owners.join(", ")
+    )
+}
+
+/// The owners of a module in this node's store, before a removal.
+pub struct FormerOwners(Vec<Tenant>);
+
+impl FormerOwners {
+    pub fn of(key: &ModuleKey, session: &Session) -> anyhow::Result<Self> {
+        if session.remote.is_some() {
+            return Ok(Self(Vec::new()));
+        }
+        let stored = session.node.modules()?;
+        match stored.find(key).and_then(|module| stored.owners(&ModuleKey::Digest(module))) {
+            Err(StoredError::NotFound(_)) => Ok(Self(Vec::new())),
+            owners => Ok(Self(owners?)),
+        }
+    }
+
+    /// Deletes the settings of those that have lost the module.
+    pub fn remove_settings(self, module: &Digest, session: &Session) -> anyhow::Result<()> {
+        let Self(remaining) = Self::of(&ModuleKey::Digest(*module), session)?;
+        let handlers = HandlerStore::in_state(&session.state);
+        for owner in self.0.iter().filter(|owner| !remaining.contains(owner)) {
+            handlers.set(owner, module, &HandlerSettings::default(), None)?;
+        }
+        Ok(())
+    }
 }

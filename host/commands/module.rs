@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 use self::add::{add, check};
 use self::get::GetArgs;
 use super::driver::DriverArgs;
-use super::handler::{self, HandlerArgs};
+use super::handler::{self, FormerOwners, HandlerArgs};
 use super::waiting::while_showing;
 use super::{ExitStatus, guest, print, print_error, print_one, report};
 use compute_base::digest::Digest;
@@ -261,6 +261,7 @@ fn joined(names: &[ModuleName]) -> String {
 
 fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let api = session.api(ApiPart::Modules)?;
+    let owners = FormerOwners::of(module, session)?;
     let ModuleRemoval { digest, module_removed: gone } = match session.remote {
         Some(_) => api.call(&remote::RemoveModule { module: module.clone() })?,
         None => match api.call(&RemoveStoredModule { module: module.clone() }) {
@@ -271,8 +272,8 @@ fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<E
         },
     };
     drop(api);
+    owners.remove_settings(&digest, session)?;
     let line = if gone {
-        handler::forget(&digest, session)?;
         format!("removed {digest}")
     } else {
         format!("removed the name {module} of {digest}")

@@ -95,6 +95,9 @@ pub struct RunOptions {
     /// values serves as well, if its guest has not read them.
     #[doc(hidden)]
     pub unpinned: SeedAndTime,
+    /// Whether the environment is another owner's, and so is not kept for the tenant to read.
+    #[doc(hidden)]
+    pub hides_environment: bool,
 }
 
 /// A request to run a job.
@@ -270,6 +273,7 @@ impl Default for RunOptions {
             policy: Policy::default(),
             priority: Priority::default(),
             unpinned: SeedAndTime::default(),
+            hides_environment: false,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The steps of a run on a blocking thread: opening the slice, the search for a known result, and
 //! the guest.
 
+use std::borrow::Cow;
 use std::collections::HashSet;
 use std::io;
 use std::sync::Arc;
@@ -49,7 +50,11 @@ impl RunnerCore {
     pub fn keep_parts(&self, request: &RunRequest, job: &Job) -> Vec<Arc<Digest>> {
         let Some(parts) = self.modules.parts() else { return Vec::new() };
         let tenant = &request.options.tenant;
-        parts.keep_pinned(tenant, &request.job, job, || match &self.store {
+        let mut spec = Cow::Borrowed(&request.job);
+        if request.options.hides_environment {
+            Arc::make_mut(&mut spec.to_mut().settings.world).environment.clear();
+        }
+        parts.keep_pinned(tenant, &spec, job, || match &self.store {
             Some(store) => store.named_texts(tenant).map_err(io::Error::other),
             None => Ok(HashSet::new()),
         })

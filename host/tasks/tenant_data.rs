@@ -12,6 +12,9 @@ pub struct TenantData {
     pub tasks: usize,
     pub proofs: usize,
     pub modules: usize,
+    /// Modules with settings of `module configure`.
+    #[serde(default)]
+    pub handlers: usize,
 }
 
 impl SliceService {
@@ -21,6 +24,7 @@ impl SliceService {
             tasks: self.runs.queues.iter().map(|queue| queue.count(tenant)).sum(),
             proofs: self.runner.store().map_or(Ok(0), |store| store.count(tenant))?,
             modules: self.runner.modules().store()?.added_by(tenant)?.len(),
+            handlers: self.handlers.count(tenant)?,
         })
     }
 
@@ -44,6 +48,7 @@ impl SliceService {
     pub fn forget(&self, tenant: &Tenant) -> Result<(), RunsError> {
         let modules = self.runner.modules();
         self.uploaded_assets.forget(tenant);
+        self.handlers.forget(tenant)?;
         modules.parts().map_or(Ok(()), |parts| parts.forget(tenant))?;
         for digest in modules.store()?.added_by(tenant)? {
             if modules.store()?.remove_of(&ModuleKey::Digest(digest), Some(tenant))? {

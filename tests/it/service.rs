@@ -6,6 +6,7 @@ mod confined;
 mod control;
 mod fairness;
 mod forgotten;
+mod handler_owners;
 mod handlers;
 mod heads;
 mod isolation;

@@ -78,9 +78,14 @@ impl Operation for ForgetToken<'_> {
 impl TokenData {
     /// Returns `None` if nothing is stored.
     pub fn counts(&self) -> Option<String> {
-        let TenantData { tasks, proofs, modules } = self.stored;
-        let all =
-            [(tasks, "task"), (proofs, "proof"), (modules, "module"), (self.sessions, "session")];
+        let TenantData { tasks, proofs, modules, handlers } = self.stored;
+        let all = [
+            (tasks, "task"),
+            (proofs, "proof"),
+            (modules, "module"),
+            (handlers, "handler configuration"),
+            (self.sessions, "session"),
+        ];
         let present = all.into_iter().filter(|(count, _)| *count > 0);
         let counts = Vec::from_iter(present.map(|(count, noun)| counted(count as u64, noun)));
         (!counts.is_empty()).then(|| counts.join(", "))

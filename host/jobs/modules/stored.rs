@@ -16,6 +16,7 @@ mod scan;
 mod history;
 mod list;
 mod view;
+mod owners;
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;

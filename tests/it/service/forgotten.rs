@@ -19,6 +19,10 @@ fn store(node: &TestNode, bearer: &str, secret: &str) -> Vec<String> {
     send("POST /v1/modules?name=shared", COPY);
     let own = format!("{} (data (i32.const 9) \"{secret}\"))", &ENDLESS[..ENDLESS.len() - 1]);
     send("POST /v1/modules?name=own", &own);
+    let token = secret.trim_start_matches("of-the-");
+    node.here.file("public/key", secret);
+    let configure = format!("module configure shared@{token} --root public --env KEY={secret}");
+    assert_eq!(node.here.run(&configure).code, 0);
     send("PUT /v1/sessions/work/files/a.txt", secret);
     let job = format!("module=shared&arg={secret}&env=KEY={secret}");
     send(&format!("POST /v1/slices?{job}&id=first&file_name={secret}"), secret);

@@ -249,18 +249,6 @@ fn a_handler_has_a_fresh_seed_and_the_real_time_unless_pinned() {
 }
 
 #[test]
-fn the_handler_settings_of_0_7_0_apply() {
-    let node = TestNode::start();
-    node.add_module("site", tool("head; env; random"));
-    node.here.run("module configure site --env A=b");
-    let settings = node.here.path("node-data/state/handlers").read_dir().unwrap().next();
-    let former = r#"{"environment":["A=c"],"request_time":false,"root":null}"#;
-    std::fs::write(settings.unwrap().unwrap().path(), former).unwrap();
-    let [first, second] = [0, 1].map(|_| node.get("/handlers/site").body);
-    assert!(first.starts_with(b"A=c\0") && first != second);
-}
-
-#[test]
 fn the_owner_gives_a_handler_files_variables_and_the_time() {
     let node = TestNode::start();
     node.add_module("site", cat("page"));
@@ -282,5 +270,5 @@ fn the_owner_gives_a_handler_files_variables_and_the_time() {
     }
     node.here.run("module configure site").output();
     node.get("/handlers/site").is_error(502, "guest_failed");
-    assert_eq!(node.here.path("node-data/state/handlers").read_dir().unwrap().count(), 0);
+    assert_eq!(node.here.path("node-data/state/handlers/owner").read_dir().unwrap().count(), 0);
 }

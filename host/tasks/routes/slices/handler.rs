@@ -25,6 +25,8 @@ use self::request::HandlerRequest;
 pub use self::saved::{ResponseJob, SavedResponse};
 use super::query::RequestHead;
 use super::{bytes_of, headers_of, of_guest, of_run_with};
+use crate::handlers::HandlerError;
+use crate::routes::modules::parse_key;
 use crate::service::SliceService;
 
 /// The slice up to the body, in base64. A verifier needs it, and a client cannot know which headers
@@ -43,6 +45,7 @@ pub async fn call(
     caller.require(Permission::Run)?;
     let handled = HandlerRequest::of(&request);
     let module = percent_decode_str(handled.module()).decode_utf8_lossy().into_owned();
+    let owners = service.modules_of(&caller)?.owners_meant(&parse_key(&module)?)?;
     let head = RequestHead::of_module(&service, &caller, module)?;
     let (remedies, owner) = (head.remedies(&caller), &caller.tenant);
     let _run = service.pools.runs.reserve(owner, 1)?;
@@ -57,8 +60,8 @@ pub async fn call(
     let slice = Slice::from_bytes(slice).with_names(head.names.clone());
     let (job, options) = head.with_body(Vec::new(), Vec::new());
     let mut request = RunRequest { job, slice, options };
-    block_in_place(|| service.handlers.apply(&mut request, service.now_ms()))
-        .map_err(|error| HttpProblem::of_host("storage_failed", &error))?;
+    block_in_place(|| service.handlers.apply(&owners, &mut request, service.now_ms()))
+        .map_err(|error| of_settings(&error))?;
     let ran = service.runner.run_for_output(request).await;
     // Frees the memory of the request before the response reserves its own.
     drop(memory);
@@ -81,4 +84,12 @@ pub async fn call(
         }
     }
     Ok((warning, response).into_response())
+}
+
+fn of_settings(error: &HandlerError) -> HttpProblem {
+    match error {
+        HandlerError::Unassigned => HttpProblem::new(503, "not_configured", error.to_string()),
+        HandlerError::SeveralOwners => HttpProblem::new(409, "several_owners", error.to_string()),
+        HandlerError::Io(_) => HttpProblem::of_host("storage_failed", error),
+    }
 }

@@ -1,0 +1,67 @@
+//! The owners of a stored module: its adders, and those whose names lead to it. Equal bytes are
+//! stored once, so a digest alone does not say whose module is meant.
+
+use std::time::{Duration, SystemTime};
+
+use compute_base::digest::Digest;
+
+use super::index::ModuleIndex;
+use super::{ModuleView, StoredError, StoredModules};
+use crate::job::Tenant;
+use crate::modules::{ModuleKey, ModuleName};
+
+/// Longest time between the start of an addition and the writing of its record: a compilation.
+const ADDITION_TIME_MAX: Duration = Duration::from_secs(10 * 60);
+
+impl StoredModules {
+    /// Returns the one owner of a name, or all owners of a digest.
+    #[doc(hidden)]
+    pub fn owners(&self, key: &ModuleKey) -> Result<Vec<Tenant>, StoredError> {
+        let digest = self.find(key)?;
+        let mut owners = self.read_index(|index| match key {
+            ModuleKey::Name(name) => Vec::from_iter(owner_of(index, name)),
+            ModuleKey::Digest(_) => index.module(&digest).map_or_else(Vec::new, |module| {
+                let of_names = module.names.iter().filter_map(|name| owner_of(index, name));
+                of_names.chain(module.adders()).collect()
+            }),
+        })?;
+        if owners.is_empty() && self.workload_of(&digest).is_some() {
+            owners.push(Tenant::OWNER);
+        }
+        owners.sort_by(|one, other| one.token().cmp(&other.token()));
+        owners.dedup();
+        Ok(owners)
+    }
+
+    /// Returns true only if a module was stored before `time`, and has kept its adders since. A
+    /// record that was written long after the addition may be a copy, whose time says nothing.
+    #[doc(hidden)]
+    pub fn has_same_adders_since(&self, digest: &Digest, time: SystemTime) -> bool {
+        let written = self.record_path(digest).metadata().and_then(|file| file.modified());
+        let (Ok(written), Ok(record)) = (written, self.record(digest)) else { return false };
+        let added = Duration::from_millis(record.added_unix_ms);
+        let since_epoch = written.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        written < time && since_epoch < added + ADDITION_TIME_MAX
+    }
+}
+
+impl ModuleView<'_> {
+    /// Returns the owners whose module the caller may mean by `key`. For a digest, that is the
+    /// caller itself, or else the node's owner, or else any owner that the caller sees.
+    #[doc(hidden)]
+    pub fn owners_meant(&self, key: &ModuleKey) -> Result<Vec<Tenant>, StoredError> {
+        let owners = self.stored.owners(&self.resolve(key)?.0)?;
+        let nearest = [self.tenant, &Tenant::OWNER].into_iter().find(|it| owners.contains(it));
+        Ok(match nearest {
+            Some(owner) => vec![owner.clone()],
+            None if self.is_isolated => Vec::new(),
+            None => owners,
+        })
+    }
+}
+
+/// A private name belongs to its token, even if the node's owner has set it.
+fn owner_of(index: &ModuleIndex, name: &ModuleName) -> Option<Tenant> {
+    let named = index.named(name)?;
+    name.token().map_or_else(|| Some(named.by.clone()), |token| token.parse().ok())
+}
