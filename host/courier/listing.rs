@@ -42,6 +42,11 @@ impl Courier {
         Ok(CourierListing { peers, waiting, failed, received })
     }
 
+    /// Returns the reason why a pending receipt cannot be attempted, if there is one.
+    pub fn missing_route(&self, receipt: &Receipt) -> Option<String> {
+        self.peer_over_http(receipt.destination.as_ref()).err()
+    }
+
     /// Attempts all pending receipts. Also returns the last reason why one was not delivered.
     pub async fn flush_pending(
         self: &Arc<Self>,

@@ -91,6 +91,9 @@ pub struct Expiry {
 }
 
 impl Expiry {
+    /// Expiry of a revoked token, which no change of the clock can undo.
+    pub const REVOKED: Self = Self { unix_ms: 0 };
+
     pub fn has_passed(self) -> bool {
         self.unix_ms <= system_clock()
     }
@@ -197,7 +200,7 @@ impl Tokens {
     pub(crate) fn without(&self, is_revoked: impl Fn(&Token) -> bool) -> Self {
         let mut tokens = self.0.clone();
         for token in tokens.iter_mut().filter(|token| is_revoked(token)) {
-            token.expires = Some(Expiry { unix_ms: 0 });
+            token.expires = Some(Expiry::REVOKED);
         }
         Self(tokens)
     }
@@ -224,6 +227,10 @@ impl Token {
         let invalid = |cause| TokensError::Name { name: name.to_owned(), cause };
         let name = name.parse().map_err(invalid)?;
         Ok(Self { name, hash, permissions, requests_per_second, expires: None })
+    }
+
+    pub(crate) fn is_revoked(&self) -> bool {
+        self.expires == Some(Expiry::REVOKED)
     }
 
     pub fn has_expired(&self) -> bool {

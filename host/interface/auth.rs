@@ -249,6 +249,9 @@ impl Authenticator {
         })?;
         let (token, rate) = &known.each[at];
         *token_tenant = Some(token.name.clone());
+        if token.is_revoked() {
+            return Err(unauthorized("the token is revoked; ask the node's owner for a new one"));
+        }
         if token.has_expired() {
             return Err(unauthorized("the token has expired; ask the node's owner for a new one"));
         }

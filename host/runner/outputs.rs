@@ -114,6 +114,13 @@ impl WorkloadRunner {
         Ok(answer)
     }
 
+    /// Returns an output of the tenant from the cache, which has only the owner's. Reads the disk.
+    #[doc(hidden)]
+    pub fn kept_output(&self, tenant: &Tenant, output: &Blob) -> Option<Vec<u8>> {
+        let (cache, _) = self.0.outputs.get().filter(|_| *tenant == Tenant::OWNER)?;
+        cache.read(output)
+    }
+
     /// Returns a known result with its output from the cache.
     async fn with_kept_output(&self, request: &RunRequest, known: &RunResult) -> Option<RunResult> {
         // The rerun of a member's result is also its check.

@@ -360,6 +360,8 @@ fn a_run_has_a_page_with_its_reason_and_its_output() {
     assert_eq!(output.headers["content-disposition"], "attachment; filename=\"output\"");
     assert_eq!(output.headers["content-type"], "application/octet-stream");
     let node = node.restart();
+    assert_eq!(node.get("/runs/good/output").body, output.body, "the owner's outputs are cached");
+    std::fs::remove_file(node.here.path("node-data/cache/outputs")).unwrap();
     assert!(page_of(&node, &[], "/runs/good").text.contains("the output is no longer in memory"));
     let by_task = page_of(&node, &[], &task.replace("/v1/slices", "/runs")).text;
     let kept = node.get("/runs/kept/output").text();

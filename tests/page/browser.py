@@ -33,6 +33,9 @@ class Node:
         data.mkdir()
         (data / "config.toml").write_text(config)
         self.program = [program, "--data-dir", data]
+        self.start()
+
+    def start(self):
         log = self.directory / "serve.log"
         with log.open("w") as file:
             command = [*self.program, "serve", "--listen", "127.0.0.1:0"]
@@ -66,9 +69,16 @@ class Node:
     def run(self, query, body, **headers):
         return json.loads(self.ask("POST", "/v1/slices?" + query, body, **headers))
 
-    def stop(self):
+    def end_process(self):
         self.process.send_signal(signal.SIGTERM)
         self.process.wait(timeout=PATIENCE_S)
+
+    def restart(self):
+        self.end_process()
+        self.start()
+
+    def stop(self):
+        self.end_process()
         shutil.rmtree(self.directory, ignore_errors=True)
 
 

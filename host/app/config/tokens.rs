@@ -57,8 +57,7 @@ fn read_expiry<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Expiry>, D::
 }
 
 impl TokenEntry {
-    /// Expiry of a revoked token, which no change of the clock can undo.
-    pub const REVOKED: Expiry = Expiry { unix_ms: 0 };
+    pub const REVOKED: Expiry = Expiry::REVOKED;
 
     pub fn new(hash: Digest, permissions: BTreeSet<Permission>) -> Self {
         let (requests_per_second, policy) = (requests_per_second(), PolicyChoice::default());

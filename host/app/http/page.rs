@@ -66,7 +66,7 @@ pub fn routes(state: &AppState) -> Router<AppState> {
         .at("/page/markdown", post(markdown))
         .at("/page/invitation", post(seller::invite))
         .at("/runs/{id}/pack", post(pack::pack))
-        .at("/runs/{id}/page", get(pack::page))
+        .at("/runs/{id}/page", get(pack::page).post(pack::page))
         .at("/verify", get(verify::verify))
         .at("/courier/flush", post(courier::actions::flush))
         .at("/courier/retry", post(courier::actions::retry))

@@ -213,6 +213,7 @@ impl<K: ListedKind> AnyQueue for Queue<K> {
         let modules = self.runner().modules();
         let [file_name, called] = [names.file, names.module].map(|it| Some(it?.to_string()));
         let summary = RunSummary {
+            module_digest: Some(module),
             is_called_by_name: called.is_some(),
             kind: K::NAME.to_owned(),
             task: Some(id.to_string()),

@@ -1,6 +1,7 @@
 //! `RunSummary`: one entry in the list of tasks and runs.
 
 use clap::ValueEnum;
+use compute_base::digest::Digest;
 use compute_interface::schema::{SliceIdSchema, TaskIdSchema};
 use compute_market::Money;
 use compute_proof::SliceProof;
@@ -30,6 +31,9 @@ pub struct RunSummary {
     /// The name by which the module was called; or else its present name, or its digest. Equal
     /// jobs share one run, which has the name of the first.
     pub module: String,
+    /// The digest of `module`; only the node itself knows.
+    #[serde(skip)]
+    pub module_digest: Option<Digest>,
     /// Whether `module` is the name of the call; only the node itself knows.
     #[serde(skip)]
     pub is_called_by_name: bool,
@@ -134,6 +138,7 @@ impl RunSummary {
             file_name: None,
             token: None,
             state: RunState::Done,
+            module_digest: Some(job.module),
             is_called_by_name: called.is_some(),
             module: called.unwrap_or_else(|| runner.modules().name_of(&job.module, &job.workload)),
             outcome: Some(outcome.code().0.to_owned()),

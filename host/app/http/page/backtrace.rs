@@ -5,6 +5,7 @@ use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use compute_base::blocking::blocking;
+use compute_base::digest::Digest;
 use compute_base::text::printable;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
@@ -84,6 +85,12 @@ fn rerun(
     input: Vec<u8>,
 ) -> Result<Vec<String>, String> {
     let job = proof.job();
+    if Digest::of(&input) != job.input.blake3 {
+        return Err(match input.is_empty() {
+            true => "the node does not keep the input; choose its file first".to_owned(),
+            false => "this file is not the input of the run".to_owned(),
+        });
+    }
     let guest = reader.guest_of_job(job).map_err(|error| error.to_string())?;
     if !is_backtrace_quick(guest.wasm(), proof.claim().gas()) {
         return Err("it needs a long rerun; the command “run --backtrace” does that".to_owned());

@@ -69,7 +69,10 @@ pub fn part(courier: &Courier, caller: &Caller, name: &str) -> Result<Markup, Ht
                 }
             }
         }
-        @if !listing.waiting.is_empty() { h2 { "Waiting" } (waiting(&listing.waiting, now_ms)) }
+        @if !listing.waiting.is_empty() {
+            h2 { "Waiting" }
+            (waiting(courier, &listing.waiting, now_ms))
+        }
         @if !listing.received.is_empty() { h2 { "Received" } (received(&listing, now_ms)) }
         @if longest > ROWS_MAX || stored > max as u64 {
             p .note {
@@ -164,16 +167,20 @@ fn failed(receipts: &[Receipt], is_admin: bool, now_ms: u64) -> Markup {
     }
 }
 
-fn waiting(receipts: &[Receipt], now_ms: u64) -> Markup {
+fn waiting(courier: &Courier, receipts: &[Receipt], now_ms: u64) -> Markup {
     let rows = receipts.iter().take(ROWS_MAX).map(|receipt| {
+        let why = courier.missing_route(receipt);
+        let why = why.as_deref().unwrap_or("no attempt has ended yet");
         [
             title(receipt.name.as_ref(), &receipt.id),
             destination(receipt),
+            html! { (printable(&program::named(why))) },
             html! { (bytes(receipt.bundle.bytes)) },
             ago(receipt.created_ms, now_ms),
         ]
     });
-    table("The oldest first", [Text("Bundle"), Text("To"), Number("Size"), Text("Sent")], rows)
+    let columns = [Text("Bundle"), Text("To"), Text("Why"), Number("Size"), Text("Sent")];
+    table("The oldest first", columns, rows)
 }
 
 fn received(listing: &CourierListing, now_ms: u64) -> Markup {
@@ -208,7 +215,11 @@ fn received(listing: &CourierListing, now_ms: u64) -> Markup {
 
 fn peers(listing: &CourierListing) -> Markup {
     if listing.peers.is_empty() {
-        return empty("No peers yet", &html! { "Invite one with " (command("invite NAME")) "." });
+        let hint = html! {
+            "To send, add the receiver with " (command("peer add NAME INVITATION --default"))
+            ". To receive, invite the sender with " (command("invite NAME")) "."
+        };
+        return empty("No peers yet", &hint);
     }
     let rows = listing.peers.iter().map(|peer| {
         [

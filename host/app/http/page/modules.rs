@@ -71,6 +71,10 @@ fn row(module: &Listed, caller: &Caller, now_ms: u64) -> Markup {
                         @let name = names.first().copied().unwrap_or(&digest[..16]);
                         button .scripted type="button" data-post={ "/v1/modules/" (digest) }
                             data-method="DELETE" data-done={ (name) " is removed." }
+                            data-stays={
+                                "You no longer have " (name) ". The module stays in the list, \
+                                because others have added it too."
+                            }
                             data-confirm={ "Remove the module " (name) "? Its proofs stay valid." }
                             { "Remove" span .unseen { " " (name) } }
                     }

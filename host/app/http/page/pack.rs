@@ -46,19 +46,35 @@ pub async fn pack(
     scope.read(state, move |state, scope| respond(state, scope, &id, request)).await
 }
 
-/// `GET /runs/{id}/page`. The browser adds the files that the node does not keep.
+/// `/runs/{id}/page`. The browser adds the files that the node does not keep. It has no BLAKE3, so
+/// it sends them as the form of a `POST`, which is refused if one is no file of the run.
 pub async fn page(
     State(state): State<AppState>,
     scope: RunScope,
     Path(id): Path<String>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
-    let request = receive(&state, &scope, request).await?;
+    let mut request = receive(&state, &scope, request).await?;
+    let files = std::mem::take(&mut request.files);
     let respond = move |state: &AppState, scope: &RunScope| {
         let (pack, proof) = of_run(state, scope, &id, request)?;
+        files.iter().try_for_each(|file| check_is_of_run(file, &proof))?;
         pack.respond_with_page(&proof)
     };
     scope.read(state, respond).await
+}
+
+fn check_is_of_run(file: &FormAsset, proof: &SliceProof) -> Result<(), HttpProblem> {
+    let (job, digest) = (proof.job(), file.content.digest());
+    let parts = [job.input.blake3, proof.output().blake3, job.module];
+    if parts.contains(&digest) || job.assets.contains(&digest) {
+        return Ok(());
+    }
+    Err(HttpProblem::malformed(format!(
+        "{} is not the input of this run, nor an asset or its output; choose the file with which \
+        it ran",
+        file.file_name.as_deref().unwrap_or("a file")
+    )))
 }
 
 async fn receive(

@@ -102,7 +102,8 @@ impl EndedRun {
         })
     }
 
-    /// Returns the output, from memory, a task or the stored completions. Reads the disk.
+    /// Returns the output, from memory, a task, the stored completions or the cache of outputs.
+    /// Reads the disk.
     pub fn read(
         &self,
         service: &SliceService,
@@ -134,8 +135,9 @@ impl EndedRun {
         let Some(task) = &self.task else {
             let parts = service.runner.modules().parts();
             let completion = parts.and_then(|parts| parts.text(tenant, &self.output.blake3));
-            let completion = completion.map(|text| ContentLocation::Memory(text.into()));
-            return completion.ok_or_else(|| output_gone("the output is no longer in memory"));
+            let kept = completion.or_else(|| service.runner.kept_output(tenant, &self.output));
+            let kept = kept.map(|bytes| ContentLocation::Memory(bytes.into()));
+            return kept.ok_or_else(|| output_gone("the output is no longer in memory"));
         };
         match service.queue.output(tenant, task) {
             Ok(TaskOutput::Held(output)) => Ok(ContentLocation::Memory(output.into())),
@@ -217,8 +219,8 @@ pub struct RunOutputQuery {
 
 /// Returns the output of a task or a run.
 ///
-/// The output of a task is stored, as is a recent completion. That of another run is only in
-/// memory, for a while.
+/// The output of a task is stored, as is a recent completion. That of another run is only
+/// cached, for a while.
 #[utoipa::path(
     get, path = "/v1/runs/{id}/output", operation_id = "showRunOutput", tag = "slices",
     params(

@@ -3,14 +3,17 @@
 
 use axum::extract::Query;
 use axum::http::Uri;
+use compute_base::digest::Digest;
 use compute_base::text::printable;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::figures::{ago, bytes, duration_us, short};
 use compute_interface::page::{empty, field};
 use compute_interface::problem::HttpProblem;
-use compute_jobs::job::{Tenant, built_in_named};
-use compute_tasks::runs::{ListRuns, RunPage, RunPosition, RunState, RunSummary, RunsError};
+use compute_jobs::job::{Tenant, built_in, built_in_named};
+use compute_tasks::runs::{
+    ListRuns, MODULE_DIGITS_MIN, RunPage, RunPosition, RunState, RunSummary, RunsError,
+};
 use compute_tasks::service::SliceService;
 use maud::{Markup, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -214,7 +217,7 @@ fn token_choice(tenants: &[Tenant], chosen: &str) -> Markup {
 pub fn table(caption: &str, runs: &[RunSummary], caller: &Caller, now_ms: u64) -> Markup {
     let shows_token = runs.iter().any(|run| run.token.as_deref() != caller.tenant.token());
     html! {
-        table .stacks {
+        table .stacks.runs {
             caption { (caption) }
             thead {
                 tr {
@@ -235,7 +238,7 @@ pub fn table(caption: &str, runs: &[RunSummary], caller: &Caller, now_ms: u64) -
                     tr data-key={ (run.id()) (query) } {
                         th scope="row" { (link(run, &query)) }
                         @if shows_token { td data-label="Token" { (token.unwrap_or(OWNER_LABEL)) } }
-                        td data-label="Module" { (module(&run.module)) }
+                        td data-label="Module" { (module(&run.module)) (build(run)) }
                         td data-label="Outcome" { (outcome(run)) }
                         td data-label="Input" .number { (bytes(run.input_bytes)) }
                         td data-label="Output" .number {
@@ -260,6 +263,17 @@ pub fn module_name(module: &str) -> Option<&str> {
 /// Renders the name of a module, or the beginning of its digest.
 pub fn module(module: &str) -> Markup {
     module_name(module).map_or_else(|| short(module), |name| html! { (printable(name)) })
+}
+
+/// Renders the first digits of a stored module's digest, which tell the builds of a name apart.
+fn build(run: &RunSummary) -> Markup {
+    let is_named =
+        |module: &Digest| module_name(&run.module).is_some() && built_in(module).is_none();
+    html! {
+        @if let Some(digest) = run.module_digest.filter(is_named).map(|it| it.to_string()) {
+            " " code .build title=(digest) { (digest[..MODULE_DIGITS_MIN]) }
+        }
+    }
 }
 
 /// Renders how a run ended, and why it failed.

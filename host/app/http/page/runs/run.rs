@@ -8,6 +8,7 @@ use compute_interface::figures::{ago, bar, bytes, count, duration_us, long};
 use compute_interface::page::{empty, field, heading, live};
 use compute_interface::problem::HttpProblem;
 use compute_jobs::job::{Tenant, Workload};
+use compute_jobs::modules::ModuleKey;
 use compute_models::page::prompt_and_completion;
 use compute_proof::SliceProof;
 use compute_rerun::has_backtrace;
@@ -88,7 +89,7 @@ fn content(state: &AppState, scope: &RunScope, shown: &ShownRun) -> Result<Marku
         h2 { "Details" }
         (facts(run, service, scope))
         @if let Some(proof) = &proof {
-            @if step.is_none() { (verification(scope, run, proof)) }
+            @if step.is_none() { (verification(service, scope, run, proof)) }
             section aria-labelledby="proof-title" {
                 h2 #proof-title { "Proof" }
                 (proof::details(proof, scope))
@@ -190,7 +191,12 @@ fn facts(run: &RunSummary, service: &SliceService, scope: &RunScope) -> Markup {
     }
 }
 
-fn verification(scope: &RunScope, run: &RunSummary, proof: &SliceProof) -> Markup {
+fn verification(
+    service: &SliceService,
+    scope: &RunScope,
+    run: &RunSummary,
+    proof: &SliceProof,
+) -> Markup {
     let id = proof.slice_id().as_str();
     html! {
         section aria-labelledby="verify-title" {
@@ -221,12 +227,25 @@ fn verification(scope: &RunScope, run: &RunSummary, proof: &SliceProof) -> Marku
                     data-file={ (proof::file_name(proof)) ".html" } { "Save a page for a buyer" }
             }
             noscript { p { a href={ ".." (source) } download { "Save a page for a buyer" } } }
-            // The drop area offers modules by name.
-            @if let Some(name) = list::module_name(&run.module) {
-                p { a href=(address("../?module=", name)) { "Run other files with this module" } }
+            @if let Some(key) = module_key(service, scope, run, proof.job().module) {
+                p { a href=(address("../?module=", &key)) { "Run other files with this module" } }
             }
         }
     }
+}
+
+/// Returns the name of a run's module if that still leads to it, or else its digest. Returns `None`
+/// if the caller cannot run the module.
+fn module_key(
+    service: &SliceService,
+    scope: &RunScope,
+    run: &RunSummary,
+    module: Digest,
+) -> Option<String> {
+    let view = service.modules_of(&scope.caller).ok()?;
+    let name = list::module_name(&run.module).and_then(|name| name.parse().ok());
+    let mut keys = name.into_iter().chain([ModuleKey::Digest(module)]);
+    keys.find(|key| view.find(key).is_ok_and(|found| found == module)).map(|key| key.to_string())
 }
 
 fn pack_button(scope: &RunScope, id: &str, name: &str) -> Markup {

@@ -20,17 +20,25 @@ const FILE_NAME_BYTES_MAX = 255;
 export const download = async (path, name) => new File([await (await request(path)).blob()], name);
 
 /**
+ * @param {string} path
+ * @param {File[]} files
+ */
+export function postFiles(path, files) {
+  const form = new FormData();
+  for (const file of files) {
+    form.append('file', file);
+  }
+  return request(path, { method: 'POST', body: files.length > 0 ? form : null });
+}
+
+/**
  * Saves the pack of a run. `files` are those that the node does not keep.
  * @param {string} path
  * @param {File[]} files
  * @param {string} name
  */
 export async function savePack(path, files, name) {
-  const form = new FormData();
-  for (const file of files) {
-    form.append('file', file);
-  }
-  const response = await request(path, { method: 'POST', body: files.length > 0 ? form : null });
+  const response = await postFiles(path, files);
   return `${save(await response.blob(), `${name}.proof.zip`)} ${listingOf(response)}`;
 }
 

@@ -85,13 +85,18 @@ async function keepFresh(part) {
   }
 }
 
-actions.post = async ({ post: path, method = 'POST', confirm: question, done }) => {
+actions.post = async ({ post: path, method = 'POST', confirm: question, done, stays }, button) => {
   if (question && !confirm(question)) {
     return '';
   }
+  const row = button.closest('tr');
   const answer = await (await request(path, { method })).json().catch(() => null);
   // The action is done, whether or not the page can show it.
   await refreshPage().catch(() => {});
+  // A module stays in the list while others have it.
+  if (answer?.module_removed === false && row?.isConnected) {
+    return stays;
+  }
   return done ?? (typeof answer === 'string' ? answer : '');
 };
 

@@ -1,6 +1,6 @@
 // The buttons on the page of a run.
 
-import { download, listingOf, savePack } from './cards.js';
+import { download, listingOf, postFiles, savePack } from './cards.js';
 import { actions, at, byId, element, nodesOf, request, save } from './script.js';
 import { verifyBadge } from './verify.js';
 
@@ -73,10 +73,10 @@ actions.verify = ({ verify: path }) => {
 actions.pack = ({ pack: path, name }) => savePack(withEnvironment(path), originals(), name);
 
 // Saves a page for a buyer, to which the node has added all that it has.
-// The chosen files are added here.
+// The node checks the chosen files, and they are added here.
 actions.page = async ({ page: path, file }) => {
   const files = originals();
-  const response = await request(withEnvironment(path));
+  const response = await postFiles(withEnvironment(path), files);
   const [before, ...after] = (await response.text()).split('<!-- original -->');
   for (const original of files) {
     const reader = new FileReader();

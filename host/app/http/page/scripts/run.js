@@ -9,6 +9,9 @@ import { announce, byId, nodesOf, note, printable, reasonOf, request } from './s
 // The limit of `backtrace.rs`.
 const BACKTRACE_INPUT_BYTES_MAX = 16 << 20;
 
+// For JSON, the node would return a stored proof without restoring its output.
+const OUTPUT = 'application/octet-stream';
+
 /** @param {string} text */
 const argumentsOf = (text) =>
   new URLSearchParams(
@@ -25,11 +28,13 @@ const argumentsOf = (text) =>
  * @param {File[]} files
  */
 async function showRun(card, response, files) {
-  const { outcome, slice_id: id } = await response.json();
+  // The node renders the preview, so the browser need not load the whole output.
+  await response.body?.cancel();
+  const id = response.headers.get('slice-id') ?? '';
   const content = await request(`/page/output/${encodeURIComponent(id)}`).then(nodesOf, (error) => [
     note(`The run is not shown: ${reasonOf(error)}.`),
   ]);
-  const line = signedRun(response, files, id);
+  const line = signedRun(response, files);
   card.show(...content, line);
   for (const link of card.item.querySelectorAll('a[download]')) {
     link.classList.add('result');
@@ -37,7 +42,7 @@ async function showRun(card, response, files) {
       link.setAttribute('download', `${files[0].name}.output`);
     }
   }
-  return { id, line, isDone: outcome.code === 'done' };
+  return { id, line, isDone: response.headers.get('slice-outcome') === 'done' };
 }
 
 /**
@@ -58,7 +63,8 @@ async function backtrace(id, file, args) {
 offers.run = {
   async each(file, { guest, args }, card) {
     const query = new URLSearchParams(`${guest}&${argumentsOf(args)}`);
-    const { id, line, isDone } = await showRun(card, await runSlice(query, file), [file]);
+    const response = await runSlice(query, file, OUTPUT);
+    const { id, line, isDone } = await showRun(card, response, [file]);
     const isAuthor = query.has('module') && document.querySelector('[data-offer=upload]');
     if (!isDone && isAuthor) {
       line.before(...(await backtrace(id, file, args)));
@@ -91,7 +97,7 @@ offers.script = {
     }
     query.delete('asset_digest');
     form.append('slice', input);
-    const response = await runSlice(query, file, undefined, form);
+    const response = await runSlice(query, file, OUTPUT, form);
     return (await showRun(card, response, [input, script])).isDone;
   },
 };

@@ -114,14 +114,32 @@ export class RequestError extends Error {
 }
 
 /**
- * Returns the response, or throws a `RequestError`.
+ * Throws if a file of a body has changed on the disk. Browsers refuse to send such a file, and
+ * report that like a lost connection.
+ * @param {RequestInit['body']} body
+ */
+async function checkFiles(body) {
+  for (const file of body instanceof FormData ? body.values() : [body]) {
+    if (file instanceof File) {
+      const reader = file.stream().getReader();
+      await reader.read().catch(() => {
+        throw new Error(`${file.name} has changed or gone since you chose it; choose it again`);
+      });
+      await reader.cancel();
+    }
+  }
+}
+
+/**
+ * Returns the response, or throws a `RequestError` or the error of `checkFiles`.
  * @param {string} path
  * @param {RequestInit} [options]
  */
 export async function request(path, options) {
   // With this header, the browser does not ask for a password.
   const headers = { 'x-requested-with': 'fetch', ...options?.headers };
-  const response = await fetch(at(path), { ...options, headers }).catch(() => {
+  const response = await fetch(at(path), { ...options, headers }).catch(async () => {
+    await checkFiles(options?.body);
     throw new RequestError({ detail: 'the node does not respond' });
   });
   if (response.ok) {

@@ -18,7 +18,13 @@ if (form && location.hash.includes('&token=')) {
 form?.addEventListener('submit', (event) => {
   event.preventDefault();
   perform(find('button', HTMLElement, form), async () => {
-    const authorization = `Bearer ${tokenOf(inputOf(form, 'token').value)}`;
+    const token = tokenOf(inputOf(form, 'token').value);
+    // Browsers refuse to send most other characters in a header.
+    const [foreign] = /[^!-~]/u.exec(token) ?? [];
+    if (foreign) {
+      throw new Error(`a secret never has the character '${foreign}'; paste the secret alone`);
+    }
+    const authorization = `Bearer ${token}`;
     await request('/sign-in', { method: 'POST', headers: { authorization } });
     if (location.pathname.endsWith('/sign-in')) {
       location.assign(at('/'));
