@@ -2,6 +2,7 @@
 
 mod streams;
 mod directories;
+mod patches;
 mod fresh;
 mod previews;
 mod proofs;

@@ -1,7 +1,12 @@
 //! The changes of a guest as a unified diff. Control characters are escaped, so that no line can
 //! hide another one on a terminal.
+//!
+//! In a pipe, the diff is a patch. If it cannot state each change exactly, it ends with lines for
+//! which `git apply` refuses all of it.
 
 use std::fmt::Write as _;
+use std::io::{IsTerminal as _, stdout};
+use std::path::Component;
 use std::time::Duration;
 
 use similar::{ChangeTag, TextDiff};
@@ -12,29 +17,82 @@ use crate::{print, printable};
 /// Time for the shortest diff of one file. After that, the diff is longer, and still correct.
 const SEARCH_TIME_MAX: Duration = Duration::from_secs(1);
 
+/// Limits on each version of a file whose lines are shown. They bound the memory of one diff to
+/// about 200 MiB.
+const TEXT_BYTES_MAX: usize = 16 << 20;
+const LINES_MAX: usize = 1 << 20;
+
+/// Starts of the lines by which `git apply` finds a patch.
+const PATCH_STARTS: [&[u8]; 2] = [b"@@ -", b"diff --git "];
+
+/// A hunk without the header of a file.
+const REFUSED_HUNK: &str = "@@ -0,0 +0,0 @@";
+
+struct FileDiff {
+    text: String,
+    /// Whether `git apply` makes this very change.
+    is_exact: bool,
+}
+
 /// Prints the diff after the `output` of the guest.
 pub fn print_all(changes: &[GuestChange<'_>], output: &[u8]) -> anyhow::Result<()> {
-    if output.last().is_some_and(|last| *last != b'\n') && changes.iter().any(GuestChange::differs)
+    let changes = Vec::from_iter(changes.iter().filter(|change| change.differs()));
+    let is_patch = !stdout().is_terminal();
+    let is_of_patch = |line: &[u8]| PATCH_STARTS.iter().any(|start| line.starts_with(start));
+    let mut obstacle = output
+        .split(|byte| *byte == b'\n')
+        .any(is_of_patch)
+        .then(|| "the guest has printed a diff of its own".to_owned());
+    if output.last().is_some_and(|last| *last != b'\n')
+        && (!changes.is_empty() || obstacle.is_some())
     {
         print(b"\n")?;
     }
-    let mut differing = changes.iter().filter(|change| change.differs());
-    differing.try_for_each(|change| print(diff_of(change)?.as_bytes()))
+    for (index, change) in changes.iter().enumerate() {
+        let FileDiff { text, is_exact } = diff_of(change, is_patch)?;
+        print(text.as_bytes())?;
+        if obstacle.is_none() && !is_exact && !follows_from(change, changes.get(index + 1)) {
+            obstacle = Some(format!("it cannot state the change of `{}`", shown_path(change)));
+        }
+    }
+    match obstacle.filter(|_| is_patch) {
+        Some(why) => {
+            print(format!("This is no patch, because {why}.\n{REFUSED_HUNK}\n").as_bytes())
+        }
+        None => Ok(()),
+    }
 }
 
-fn diff_of(change: &GuestChange<'_>) -> anyhow::Result<String> {
-    let path = printable(&change.shown().to_string_lossy());
+/// Git creates and removes a directory with its first and its last file.
+fn follows_from(change: &GuestChange<'_>, next: Option<&&GuestChange<'_>>) -> bool {
+    let sides = [&change.before, &change.after];
+    sides.into_iter().flatten().all(|entry| *entry == TreeEntry::Directory)
+        && next.is_some_and(|next| next.shown().starts_with(change.shown()))
+}
+
+fn shown_path(change: &GuestChange<'_>) -> String {
+    printable(&change.shown().to_string_lossy())
+}
+
+fn diff_of(change: &GuestChange<'_>, is_patch: bool) -> anyhow::Result<FileDiff> {
+    let path = shown_path(change);
     let sides = [&change.before, &change.after].map(Option::as_ref);
-    let (Some(before), Some(after)) = (text_of(sides[0]), text_of(sides[1])) else {
+    let (Some(before), Some(after)) = (lines_of(sides[0]), lines_of(sides[1])) else {
         let [before, after] = sides.map(describe);
-        return Ok(format!("{path}: {before} becomes {after}\n"));
+        return Ok(FileDiff {
+            text: format!("{path}: {before} becomes {after}\n"),
+            is_exact: false,
+        });
     };
+    let shown = change.shown();
+    let is_relative = shown.components().all(|name| matches!(name, Component::Normal(_)));
+    // An empty file that is created or removed has no hunk.
+    let mut is_exact = is_relative && shown.to_str() == Some(&path) && before != after;
     // `patch` takes a space for the end of a name, unless a tab follows.
     let tab = if path.contains(' ') { "\t" } else { "" };
     let name =
         |side: Option<_>, top| side.map_or("/dev/null".into(), |_| format!("{top}/{path}{tab}"));
     let mut text = format!("--- {}\n+++ {}\n", name(sides[0], "a"), name(sides[1], "b"));
-    let [before, after] = [before, after].map(|text| Vec::from_iter(text.split_inclusive('\n')));
     let diff = TextDiff::configure().timeout(SEARCH_TIME_MAX).diff_slices(&before, &after);
     for hunk in diff.unified_diff().iter_hunks() {
         writeln!(text, "{}", hunk.header())?;
@@ -44,28 +102,46 @@ fn diff_of(change: &GuestChange<'_>) -> anyhow::Result<String> {
                 ChangeTag::Delete => '-',
                 ChangeTag::Insert => '+',
             };
-            write!(text, "{sign}{}", escaped(line.value()))?;
+            // A carriage return at the end of a line hides nothing.
+            let (content, end) = match line.value().strip_suffix("\r\n").filter(|_| is_patch) {
+                Some(content) => (content, "\r\n"),
+                None => (line.value(), ""),
+            };
+            let safe = escaped(content);
+            is_exact &= safe == content;
+            write!(text, "{sign}{safe}{end}")?;
             if !line.value().ends_with('\n') {
                 text.push_str("\n\\ No newline at end of file\n");
             }
         }
     }
-    Ok(text)
+    Ok(FileDiff { text, is_exact })
 }
 
 /// Escapes each control character but tabs and line feeds.
 pub fn escaped(text: &str) -> String {
-    let line = |line: &str| Vec::from_iter(line.split('\t').map(printable)).join("\t");
-    Vec::from_iter(text.split('\n').map(line)).join("\n")
+    let mut safe = String::with_capacity(text.len());
+    for piece in text.split_inclusive(['\t', '\n']) {
+        let content = piece.strip_suffix(['\t', '\n']).unwrap_or(piece);
+        safe += &printable(content);
+        safe += &piece[content.len()..];
+    }
+    safe
 }
 
-/// Returns the text of a file, which is empty if there is none; `None` for all else.
-fn text_of<'a>(entry: Option<&TreeEntry<'a>>) -> Option<&'a str> {
-    match entry {
-        None => Some(""),
-        Some(TreeEntry::File(bytes)) if !bytes.contains(&0) => str::from_utf8(bytes).ok(),
-        Some(_) => None,
-    }
+/// Returns the lines of a text file, and none for a missing one; `None` for all else.
+fn lines_of<'a>(entry: Option<&TreeEntry<'a>>) -> Option<Vec<&'a str>> {
+    let text = match entry {
+        None => "",
+        Some(TreeEntry::File(bytes)) if bytes.len() <= TEXT_BYTES_MAX => text_of(bytes)?,
+        Some(_) => return None,
+    };
+    let lines = Vec::from_iter(text.split_inclusive('\n').take(LINES_MAX + 1));
+    (lines.len() <= LINES_MAX).then_some(lines)
+}
+
+fn text_of(bytes: &[u8]) -> Option<&str> {
+    if bytes.contains(&0) { None } else { str::from_utf8(bytes).ok() }
 }
 
 fn describe(entry: Option<&TreeEntry<'_>>) -> String {
@@ -73,7 +149,7 @@ fn describe(entry: Option<&TreeEntry<'_>>) -> String {
         None => "nothing".to_owned(),
         Some(TreeEntry::Directory) => "a directory".to_owned(),
         Some(TreeEntry::File(bytes)) => {
-            let kind = if text_of(entry).is_some() { "text" } else { "binary" };
+            let kind = if text_of(bytes).is_some() { "text" } else { "binary" };
             format!("a {kind} file of {} bytes", bytes.len())
         }
         Some(TreeEntry::Link(target)) => {

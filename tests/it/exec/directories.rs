@@ -30,7 +30,8 @@ fn changes_are_listed_and_shown_but_not_made() {
     let diff = "--- a/p/a\n+++ b/p/a\n@@ -1,2 +1,2 @@\n one\n-two\n+\\u{1b}[2J\n\
         p/d: a directory becomes nothing\n\
         --- a/p/d/b\n+++ /dev/null\n@@ -1 +0,0 @@\n-b\n\\ No newline at end of file\n\
-        p/new: nothing becomes a binary file of 1 bytes\n";
+        p/new: nothing becomes a binary file of 1 bytes\n\
+        This is no patch, because it cannot state the change of `p/a`.\n@@ -0,0 +0,0 @@\n";
     assert_eq!(exec(&here, "--dir p::. --diff", steps).stdout, diff);
     assert_eq!(files_in(&here.path("p")), before);
 }
