@@ -103,7 +103,7 @@ impl Workspace {
 
     /// Writes an uploaded file, or creates a directory.
     pub fn write(&self, path: &str, content: &[u8]) -> anyhow::Result<()> {
-        let target = self.resolve(path)?;
+        let target = self.handles().resolve(path)?;
         if path.ends_with('/') {
             ensure!(content.is_empty(), "a name that ends in `/` is that of a directory");
             return Ok(fs::create_dir_all(target)?);

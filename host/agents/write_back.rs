@@ -22,7 +22,9 @@ use compute_base::program;
 use compute_base::storage::if_exists;
 use compute_base::text::shell_word;
 use compute_view::session::{StepHead, StepOutput};
-use compute_write_back::{FileAccess, NewContents, WritePlan, WriteRefusal, first_of};
+use compute_write_back::{
+    FileAccess, NewContents, TargetHandles, WritePlan, WriteRefusal, first_of,
+};
 
 const OTHERS_READ: u32 = 0o004;
 
@@ -43,12 +45,13 @@ impl Workspace {
     ) -> anyhow::Result<Result<Vec<String>, WriteRefusal>> {
         let contents = contents_of(step.output);
         let mut plan = RecordedPlan::of_step(step.number, step.head, step.output);
-        self.choose_modes(&mut plan, &step.head.files, &contents);
+        let handles = self.handles();
+        handles.choose_modes(&mut plan, &step.head.files, &contents);
         let mut notes = unkept::notes_on_unkept(step.output);
-        notes.extend(self.spare_directories(&mut plan, step.listing));
+        notes.extend(handles.spare_directories(&mut plan, step.listing));
         let prepared = match unkept::check_unkept(&plan, step.head, step.output) {
-            Ok(()) => self.prepare_recorded(&mut plan, step.listing, &contents),
-            Err(refusal) => Err(refusal.with(self.check(&plan, step.listing).err())),
+            Ok(()) => self.prepare_recorded(&handles, &mut plan, step.listing, &contents),
+            Err(refusal) => Err(refusal.with(handles.check(&mut plan, step.listing).err())),
         };
         if let Err(refusal) = prepared {
             return Ok(Err(refusal));
@@ -61,8 +64,8 @@ impl Workspace {
             }
             return Err(error).context("cannot flush the journal; call again");
         }
-        notes.extend(self.complete(&mut plan, &contents)?);
-        notes.extend(self.notes_on_access(&plan));
+        notes.extend(self.complete(&mut plan, |plan| handles.apply(plan))?);
+        notes.extend(notes_on_access(&handles, &plan));
         // The sandbox accepts the call, and its output has no trace of it.
         if step.head.code.contains("chmod(") {
             notes.push("`chmod` has no effect on the user's files; ask the user for it".into());
@@ -73,6 +76,7 @@ impl Workspace {
 
     fn prepare_recorded(
         &self,
+        handles: &TargetHandles<'_>,
         plan: &mut RecordedPlan,
         listing: &FileListing,
         contents: &NewContents<'_>,
@@ -82,22 +86,22 @@ impl Workspace {
             Journal::write_record(&pending, &RecordedPlan { purpose, plan: plan.clone() })
                 .map_err(|error| WriteRefusal::of_error(Journal::DIRECTORY, &error))
         };
-        let prepared = self.prepare(plan, listing, contents, &record);
+        let prepared = handles.prepare(plan, listing, contents, &record);
         prepared.inspect_err(|_| drop(fs::remove_file(&pending)))
     }
 
     /// Removes a plan that is not committed.
     fn discard(&self, plan: &WritePlan) {
-        self.unstage(plan);
+        self.handles().unstage(plan);
         let _ = fs::remove_file(self.journal.pending_path());
     }
 
-    /// Applies a committed plan, and leaves in it the changes that are made now. Returns a note on
-    /// each that is no longer possible.
+    /// Ends a committed plan. `apply` leaves in it the changes that are made now, and returns a
+    /// note on each that is no longer possible.
     fn complete(
         &self,
         plan: &mut RecordedPlan,
-        contents: &NewContents<'_>,
+        apply: impl FnOnce(&mut WritePlan) -> Vec<String>,
     ) -> anyhow::Result<Vec<String>> {
         let journal = &self.journal;
         if let PlanPurpose::Restore { after_step } = plan.purpose {
@@ -105,7 +109,7 @@ impl Workspace {
             restored.extend(plan.changes.iter().map(|(path, it)| (path.clone(), it.after)));
             Journal::write_record(&journal.restored_path(after_step), &restored)?;
         }
-        let notes = self.apply(plan, contents);
+        let notes = apply(plan);
         kill_point();
         self.retire(plan)?;
         Ok(notes)
@@ -140,6 +144,7 @@ impl Workspace {
         last: u64,
         interrupted: Option<(&StepHead, &StepOutput<'_>)>,
     ) -> anyhow::Result<Vec<String>> {
+        let handles = self.handles();
         let mut pending: Option<RecordedPlan> = Journal::read_record(&self.journal.pending_path())?;
         let committed = [PlanPurpose::Step(last), PlanPurpose::Restore { after_step: last }];
         if let Some(plan) = pending.take_if(|plan| !committed.contains(&plan.purpose)) {
@@ -150,43 +155,23 @@ impl Workspace {
             if plan.purpose == PlanPurpose::Step(last) {
                 return Ok(self.retire(&plan).map(|()| Vec::new())?);
             }
-            return self.complete(&mut plan, &NewContents::default());
+            return self.complete(&mut plan, |plan| handles.resume(plan, &NewContents::default()));
         };
         let contents = contents_of(output);
         let recorded = pending.or(Journal::read_record(&self.journal.path(last, CHANGES))?);
         // Earlier releases wrote no plan.
         let mut plan = recorded.unwrap_or_else(|| {
             let mut plan = RecordedPlan::of_step(last, head, output);
-            self.choose_modes(&mut plan, &head.files, &contents);
+            handles.choose_modes(&mut plan, &head.files, &contents);
             plan
         });
-        let mut notes = self.complete(&mut plan, &contents)?;
+        let mut notes = self.complete(&mut plan, |plan| handles.resume(plan, &contents))?;
         let files = plan.changed_files().count();
         if files + notes.len() > 0 {
             let written = format!("{files} of its files are written only now");
             notes.insert(0, format!("step {last} was interrupted; {written}"));
         }
         Ok(notes)
-    }
-
-    fn notes_on_access(&self, plan: &WritePlan) -> impl Iterator<Item = String> {
-        let holders = |it: &FileAccess| (it.user, it.group, it.acls.len());
-        let (mut narrowed, mut stripped) = (Vec::new(), Vec::new());
-        for (path, change) in plan.changes.iter().filter(|(_, change)| change.after.is_some()) {
-            let Some(wanted) = &change.access else { continue };
-            let Some(found) = self.access_of(path) else { continue };
-            if holders(&found) != holders(wanted) {
-                narrowed.push(path.clone());
-            }
-            if wanted.has_user_attributes && !found.has_user_attributes {
-                stripped.push(path.clone());
-            }
-        }
-        let access = "others may have lost access, because the owner, group or ACL cannot be kept";
-        [(narrowed, access), (stripped, "extended attributes, such as tags, are not kept")]
-            .into_iter()
-            .filter(|(paths, _)| !paths.is_empty())
-            .map(|(paths, note)| format!("Tell the user: {note} for {}.", first_of(&paths)))
     }
 
     fn notes_on(&self, plan: &WritePlan, number: u64, contents: &NewContents<'_>) -> Vec<String> {
@@ -212,4 +197,27 @@ impl Workspace {
         }
         notes
     }
+}
+
+fn notes_on_access(
+    handles: &TargetHandles<'_>,
+    plan: &WritePlan,
+) -> impl Iterator<Item = String> + use<> {
+    let holders = |it: &FileAccess| (it.user, it.group, it.acls.len());
+    let (mut narrowed, mut stripped) = (Vec::new(), Vec::new());
+    for (path, change) in plan.changes.iter().filter(|(_, change)| change.after.is_some()) {
+        let Some(wanted) = &change.access else { continue };
+        let Some(found) = handles.access_of(path) else { continue };
+        if holders(&found) != holders(wanted) {
+            narrowed.push(path.clone());
+        }
+        if wanted.has_user_attributes && !found.has_user_attributes {
+            stripped.push(path.clone());
+        }
+    }
+    let access = "others may have lost access, because the owner, group or ACL cannot be kept";
+    [(narrowed, access), (stripped, "extended attributes, such as tags, are not kept")]
+        .into_iter()
+        .filter(|(paths, _)| !paths.is_empty())
+        .map(|(paths, note)| format!("Tell the user: {note} for {}.", first_of(&paths)))
 }

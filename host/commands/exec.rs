@@ -6,6 +6,7 @@ mod changes;
 mod diff;
 mod streams;
 mod preview;
+mod interrupts;
 mod write;
 mod save;
 
@@ -23,7 +24,7 @@ use self::write::CheckedChanges;
 use crate::{ExitStatus, print_error};
 use compute_files::Spool;
 use compute_files::output_directory::make_output_directory;
-use compute_interface::terminal::{is_broken_pipe, on_interrupt};
+use compute_interface::terminal::is_broken_pipe;
 use compute_remote::{BatchClient, Session, with_silent_client};
 use compute_runner::batch::Failure;
 use compute_runner::{RunAnswer, RunResult, remarks_in};
@@ -51,7 +52,7 @@ pub fn exec(args: &ExecArgs, session: &Session) -> u8 {
 
 fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     args.check()?;
-    let records = PlanRecords::in_state(&session.state);
+    let records = PlanRecords::in_state(&session.state, |note| print_error("note", &note));
     records.recover()?;
     let new_out = args.out.as_deref().filter(|out| !out.exists());
     args.out.as_deref().map(make_output_directory).transpose()?;
@@ -70,14 +71,17 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
         preview.check_files(&job.project)?;
         preview.pin(&mut job.request);
     }
-    let run_guest = async |client| run_guest(&mut job, args, &client, session).await;
+    interrupts::watch()?;
+    let mut delay = None;
+    let run_guest = async |client| {
+        // From here on, the client cancels the run.
+        delay = Some(interrupts::delay());
+        run_guest(&mut job, args, &client, session).await
+    };
     let Some(answer) = with_silent_client(session, run_guest)? else {
         return Ok(ExitStatus::Interrupted as u8);
     };
-    // A transaction is short, and ends before the command does.
-    if !args.write {
-        on_interrupt(|| std::process::exit(ExitStatus::Interrupted as i32))?;
-    }
+    drop(delay);
 
     let result = ChangesArchive::of(&answer.result)?;
     let changes = result.changes(&job.project)?;
@@ -93,20 +97,22 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     if args.diff {
         diff::print_all(&changes, &result.streams().output)?;
     }
-    // A refusal must not replace the pack of an earlier command.
-    let transaction =
-        args.write.then(|| CheckedChanges::new(&changes, args, &job.project, &records));
-    let transaction = transaction.transpose()?.flatten();
+    let transaction = || CheckedChanges::new(&run, args, &records);
+    let transaction = args.write.then(transaction).transpose()?.flatten();
     if let Some(out) = &args.out {
         SavedResult { args, job: &job, answer: &answer, session }.write(out)?;
     }
     if let (Some(slot), Some(_)) = (&slot, &preview) {
         slot.take()?;
     }
-    transaction.map(|transaction| transaction.apply(&records)).transpose()?;
+    if let Some(transaction) = transaction
+        && transaction.apply(&records)? == ExitStatus::Interrupted
+    {
+        return Ok(ExitStatus::Interrupted as u8);
+    }
     changes::list(&changes, args);
     if !args.write {
-        write::note_unwritten(&changes, args, &job.project);
+        write::note_unwritten(&run, args);
     }
     result.note_scratch(args);
     Ok(code)

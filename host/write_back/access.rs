@@ -39,24 +39,28 @@ pub struct FileAccess {
 impl FileAccess {
     pub fn of(file: &File) -> io::Result<Self> {
         let found = file.metadata()?;
-        let mut acls = BTreeMap::new();
+        let mut access = Self {
+            mode: found.mode() & 0o7777,
+            user: found.uid(),
+            group: found.gid(),
+            acls: BTreeMap::new(),
+            has_user_attributes: false,
+        };
+        // Most files have no attribute, and a call with a large buffer is slow.
+        if flistxattr(file, &mut [0_u8; 1]) == Ok(0) {
+            return Ok(access);
+        }
         let mut value = vec![0; ACL_BYTES_MAX];
         for name in ACL_NAMES {
             match fgetxattr(file, name, &mut value[..]) {
                 Err(Errno::NODATA | Errno::OPNOTSUPP) => {}
-                bytes => drop(acls.insert(name.to_owned(), value[..bytes?].to_vec())),
+                bytes => drop(access.acls.insert(name.to_owned(), value[..bytes?].to_vec())),
             }
         }
         let bytes = flistxattr(file, &mut value[..]).unwrap_or(0);
         let mut names = value[..bytes].split(|byte| *byte == 0);
-        let has_user_attributes = names.any(|name| name.starts_with(b"user."));
-        Ok(Self {
-            mode: found.mode() & 0o7777,
-            user: found.uid(),
-            group: found.gid(),
-            acls,
-            has_user_attributes,
-        })
+        access.has_user_attributes = names.any(|name| name.starts_with(b"user."));
+        Ok(access)
     }
 
     /// Returns the widest mode that gives nobody more without the ACL.

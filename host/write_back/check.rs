@@ -1,21 +1,18 @@
 //! The checks that each change must pass before any is applied.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
-
 use anyhow::{Context as _, bail, ensure};
-use rustix::fs::{Access, AtFlags, CWD, StatxAttributes, StatxFlags, access, statx};
+use rustix::fs::Dir;
 
-use super::open_files::OpenInodes;
+use super::entry::{EntryHandle, EntryStatus, ExaminedEntry};
+use super::handles::TargetHandles;
+use super::open_files::{InodeUse, OpenInodes};
 use super::plan::{PathChange, WritePlan, as_other_kind, parent_of};
 use super::refusal::{WriteRefusal, first_of};
-use crate::target::TargetDirectory;
 
 /// Linux's `PATH_MAX`, less room for the name of a staged file.
 const PATH_BYTES_MAX: usize = 4096 - 32;
 
-const STICKY_BIT: u32 = 0o1000;
+const STICKY_BIT: u16 = 0o1000;
 
 /// Files that are valid only together with the SQLite database of their name.
 const SQLITE_SUFFIXES: [&str; 4] = ["-wal", "-shm", "-journal", ""];
@@ -35,41 +32,61 @@ pub trait GuestView {
 
     /// Returns why the guest may not create, change or remove a path.
     fn forbids(&self, path: &str) -> Option<String>;
+
+    /// Returns whether the user has withdrawn the changes. They are then refused without a cause.
+    fn is_interrupted(&self) -> bool {
+        false
+    }
 }
 
-impl TargetDirectory {
-    pub fn check(&self, plan: &WritePlan, view: &dyn GuestView) -> Result<(), WriteRefusal> {
-        let open = OpenInodes::default();
-        let mut refusal = WriteRefusal::default();
-        for path in plan.changes.keys() {
-            if let Err(cause) = self.check_change(path, plan, view, &open) {
-                refusal.add(path, &format!("{cause:#}"));
-            }
-        }
-        refusal.into_result()
-    }
+enum CheckedPath {
+    /// The change can be made, and finds this at its path.
+    Changeable(Option<Box<ExaminedEntry>>),
+    /// Another program has made the same change.
+    AsPlanned,
+}
 
-    /// A new time alone is no reason to refuse a plan.
-    pub fn drop_refused_touches(&self, plan: &mut WritePlan, view: &dyn GuestView) {
-        let open = OpenInodes::default();
-        let touched = plan.changes.iter().filter(|(_, it)| it.before == it.after);
-        let touched = touched.filter(|(_, it)| !it.is_destination).map(|(path, _)| path.clone());
-        for path in touched.collect::<Vec<_>>() {
-            if self.check_change(&path, plan, view, &open).is_err() {
-                plan.changes.remove(&path);
+impl TargetHandles<'_> {
+    /// Adds the identity of each examined file to the plan, and drops each needless change.
+    pub fn check(&self, plan: &mut WritePlan, view: &dyn GuestView) -> Result<(), WriteRefusal> {
+        let open = self.open_inodes();
+        let mut refusal = WriteRefusal::default();
+        let mut needless = WritePlan::default();
+        for path in Vec::from_iter(plan.changes.keys().cloned()) {
+            if self.is_as_examined(&path, &plan.changes[&path], &open) {
+                continue;
+            }
+            let checked = self.check_change(&path, plan, view, &open);
+            let Some(change) = plan.changes.get_mut(&path) else { continue };
+            match checked {
+                Ok(CheckedPath::Changeable(found)) => {
+                    let found = found.filter(|it| change.before.is_some() && it.file.is_some());
+                    let is_read = found.as_ref().is_some_and(|it| it.usage == InodeUse::Read);
+                    change.examined = found.map(|it| it.status.identity());
+                    change.is_followed =
+                        is_read && change.after.is_some() && !change.is_destination;
+                }
+                // A new time alone is no reason to refuse a plan.
+                Err(cause) if change.before != change.after || change.is_destination => {
+                    refusal.add(&path, &format!("{cause:#}"));
+                }
+                _ => needless.changes.extend(plan.changes.remove_entry(&path)),
             }
         }
+        self.unstage(&needless);
+        refusal.into_result()
     }
 
     /// Keeps each removed directory that is not empty or is in use, unless a file needs its name.
     /// Returns a note on them.
     pub fn spare_directories(&self, plan: &mut WritePlan, view: &dyn GuestView) -> Option<String> {
-        let open = OpenInodes::default();
+        let open = self.open_inodes();
         let removed = plan.changes.keys().filter(|it| it.ends_with('/') && plan.removes(it));
         let mut spared = Vec::new();
         for path in Vec::from_iter(removed.rev().cloned()) {
-            let is_needed = self.is_emptied(&path, plan).is_ok_and(|is_emptied| !is_emptied)
-                || self.is_users && open.has(&self.directory.join(&path));
+            let Ok(Some(directory)) = self.open_directory(&path) else { continue };
+            let is_needed = open.use_of(directory.status.inode()) != InodeUse::Unused
+                || self.is_emptied(&path, plan).is_ok_and(|is_emptied| !is_emptied);
             if is_needed && !plan.creates(&as_other_kind(&path)) && view.forbids(&path).is_none() {
                 plan.changes.remove(&path);
                 spared.push(path);
@@ -80,33 +97,57 @@ impl TargetDirectory {
         (!spared.is_empty()).then(|| format!("not removed: {}; {why}", first_of(&spared)))
     }
 
+    /// Returns whether an earlier check still holds. The journal of a database has no such
+    /// shortcut, because a program may have opened the database.
+    fn is_as_examined(&self, path: &str, change: &PathChange, open: &OpenInodes) -> bool {
+        let is_same = |found: EntryStatus| {
+            Some(found.identity()) == change.examined
+                && open.use_of(found.inode()) == InodeUse::Unused
+        };
+        change.examined.is_some()
+            && path == database_of(path)
+            && self.entry(path).ok().flatten().and_then(|it| it.status()).is_some_and(is_same)
+    }
+
     fn check_change(
         &self,
         path: &str,
         plan: &WritePlan,
         view: &dyn GuestView,
         open: &OpenInodes,
-    ) -> anyhow::Result<()> {
+    ) -> anyhow::Result<CheckedPath> {
         let change = &plan.changes[path];
-        let target = self.resolve(path)?;
+        let found = self.examine(path, open)?;
         if let Some(why) = view.forbids(path) {
             bail!(why);
         }
-        let bytes = std::path::absolute(&target)?.as_os_str().len();
+        let bytes = std::path::absolute(self.directory.join(path))?.as_os_str().len();
         ensure!(bytes <= PATH_BYTES_MAX, "the path is too long; use a shorter one");
-        self.check_unused(path, open)?;
+        let is_directory = path.ends_with('/');
+        let is_as_planned = match &found {
+            None => change.after.is_none(),
+            Some(found) => !is_directory && found.digest.is_some() && found.digest == change.after,
+        };
+        if is_as_planned && change.before != change.after && !view.hides(path) {
+            return Ok(CheckedPath::AsPlanned);
+        }
+        self.check_unused(path, found.as_ref(), open)?;
 
-        let found = target.symlink_metadata().ok();
+        let entry = self.entry(path)?;
         if change.before.is_some() {
-            ensure!(self.digest(path) == change.before, CHANGED);
-            check_former(&target, change)?;
+            let (entry, found) = entry.as_ref().zip(found.as_ref()).context(CHANGED)?;
+            let is_same = match is_directory {
+                true => found.status.is_directory(),
+                false => found.digest == change.before,
+            };
+            ensure!(is_same, CHANGED);
+            check_former(entry, &found.status, change)?;
         } else if let Some(found) = &found {
             let other = as_other_kind(path);
-            let is_same_directory = path.ends_with('/') && found.is_dir();
             let cause = if view.hides(path) || view.hides(&other) { UNSEEN } else { CHANGED };
-            ensure!(is_same_directory || plan.removes(&other), cause);
+            ensure!(is_directory && found.status.is_directory() || plan.removes(&other), cause);
         }
-        if path.ends_with('/') && change.after.is_none() {
+        if is_directory && change.after.is_none() {
             ensure!(
                 self.is_emptied(path, plan)?,
                 "has entries that are not in the sandbox, such as links, hidden files or new \
@@ -117,41 +158,44 @@ impl TargetDirectory {
         let parent = parent_of(path);
         let is_orphan = plan.removes(parent) || plan.creates(&as_other_kind(path));
         ensure!(change.after.is_none() || !is_orphan, "the runtime reports contradictory changes");
-        let Some(directory) = self.metadata(parent).filter(fs::Metadata::is_dir) else {
-            ensure!(plan.creates(parent), CHANGED);
-            return Ok(());
-        };
-        let user = rustix::process::geteuid().as_raw();
-        let may_unlink = directory.mode() & STICKY_BIT == 0
-            || found.is_none_or(|it| [0, it.uid(), directory.uid()].contains(&user));
-        ensure!(
-            may_unlink && is_writable(&self.resolve_directory(parent)?),
-            "its directory is read-only; use another directory, or have its permissions changed"
-        );
-        Ok(())
+        match entry {
+            Some(entry) => check_directory(&entry, found.as_ref())?,
+            None => ensure!(plan.creates(parent), CHANGED),
+        }
+        Ok(CheckedPath::Changeable(found.map(Box::new)))
     }
 
     /// Returns whether a plan removes each entry of a directory.
     fn is_emptied(&self, path: &str, plan: &WritePlan) -> anyhow::Result<bool> {
-        for entry in fs::read_dir(self.resolve(path)?)? {
-            let Ok(name) = entry?.file_name().into_string() else { return Ok(false) };
-            if !plan.removes(&format!("{path}{name}")) && !plan.removes(&format!("{path}{name}/")) {
+        let directory = self.open_directory(path)?.context(CHANGED)?;
+        for entry in Dir::new(directory.reopen()?)? {
+            let entry = entry?;
+            let Ok(name) = entry.file_name().to_str() else { return Ok(false) };
+            let is_removed = |end| plan.removes(&format!("{path}{name}{end}"));
+            if !(matches!(name, "." | "..") || is_removed("") || is_removed("/")) {
                 return Ok(false);
             }
         }
         Ok(true)
     }
 
-    pub(crate) fn check_unused(&self, path: &str, open: &OpenInodes) -> anyhow::Result<()> {
-        if !self.is_users {
+    /// Checks the entry that was found at a path, and the other files of its database.
+    pub(crate) fn check_unused(
+        &self,
+        path: &str,
+        found: Option<&ExaminedEntry>,
+        open: &OpenInodes,
+    ) -> anyhow::Result<()> {
+        let database = database_of(path);
+        let cause = if path == database { IN_USE } else { DATABASE_IN_USE };
+        ensure!(!found.is_some_and(ExaminedEntry::is_protected), cause);
+        if !self.is_users || path.ends_with('/') {
             return Ok(());
         }
-        let database = database_of(path);
-        for part in SQLITE_SUFFIXES.map(|suffix| format!("{database}{suffix}")) {
-            let place = self.directory.join(&part);
-            let cause = if part == path && path == database { IN_USE } else { DATABASE_IN_USE };
-            ensure!(!((part == path || place.is_file()) && open.protects(&place)), cause);
-        }
+        let parts = SQLITE_SUFFIXES.map(|suffix| format!("{database}{suffix}"));
+        let others = parts.iter().filter(|part| *part != path);
+        let mut others = others.filter_map(|part| self.entry(part).ok()??.examine(open));
+        ensure!(!others.any(|it| it.is_protected()), DATABASE_IN_USE);
         Ok(())
     }
 }
@@ -161,28 +205,38 @@ pub fn database_of(path: &str) -> &str {
 }
 
 /// Checks that an existing file or directory may be replaced or removed.
-pub fn check_former(target: &Path, change: &PathChange) -> anyhow::Result<()> {
-    let found = target.symlink_metadata().context(CHANGED)?;
-    ensure!(is_writable(target), "read-only; use another name, or have its permissions changed");
+fn check_former(
+    entry: &EntryHandle,
+    found: &EntryStatus,
+    change: &PathChange,
+) -> anyhow::Result<()> {
     ensure!(
-        !has_attribute(target, StatxAttributes::MOUNT_ROOT),
+        found.permits_writing(&entry.directory.handle, &entry.name),
+        "read-only; use another name, or have its permissions changed"
+    );
+    ensure!(
+        found.is_mount_point() != Some(true),
         "a mount point, which cannot be replaced or removed; leave it in place"
     );
     ensure!(
-        found.is_dir() || found.nlink() == 1 || change.after.is_none() && !change.is_source,
+        found.is_directory()
+            || found.0.stx_nlink == 1
+            || change.after.is_none() && !change.is_source,
         "has other hard links, which would be separated from it; work on a copy"
     );
     Ok(())
 }
 
-/// The mode counts for root too.
-fn is_writable(path: &Path) -> bool {
-    path.metadata().is_ok_and(|it| !it.permissions().readonly())
-        && access(path, Access::WRITE_OK).is_ok()
-        && !has_attribute(path, StatxAttributes::APPEND)
-}
-
-fn has_attribute(path: &Path, attribute: StatxAttributes) -> bool {
-    let found = statx(CWD, path, AtFlags::empty(), StatxFlags::empty());
-    found.is_ok_and(|it| it.stx_attributes.contains(attribute))
+/// Checks that the directory of an entry permits its change.
+fn check_directory(entry: &EntryHandle, found: Option<&ExaminedEntry>) -> anyhow::Result<()> {
+    let above = &entry.directory.status.0;
+    let is_owner = |it: &ExaminedEntry| {
+        [0, it.status.0.stx_uid, above.stx_uid].contains(&rustix::process::geteuid().as_raw())
+    };
+    let may_unlink = above.stx_mode & STICKY_BIT == 0 || found.is_none_or(is_owner);
+    ensure!(
+        may_unlink && entry.directory.is_writable,
+        "its directory is read-only; use another directory, or have its permissions changed"
+    );
+    Ok(())
 }

@@ -2,14 +2,14 @@
 //! inferred. Of several possible sources, a file gets only the permissions that all have.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::fs::File;
 use std::io::Read as _;
 
+use rustix::fs::{FileType, OFlags};
+
 use super::access::{FileAccess, SHARED_BITS};
+use super::handles::TargetHandles;
 use super::plan::{NewContents, PathChange, WritePlan, name_of, parents};
-use crate::target::TargetDirectory;
 use compute_base::digest::Digest;
-use compute_base::private_file::open_regular;
 use compute_view::session::StepFile;
 
 /// Bytes at the start of a file by which it is recognised after an edit.
@@ -71,7 +71,7 @@ impl<'a> MoveSources<'a> {
 /// Pairs of a source and its destination.
 type PathMoves = BTreeSet<(String, String)>;
 
-impl TargetDirectory {
+impl TargetHandles<'_> {
     /// Chooses the mode and the owner of each new content. `files` are those before the plan.
     pub fn choose_modes(
         &self,
@@ -90,12 +90,10 @@ impl TargetDirectory {
     }
 
     pub fn access_of(&self, path: &str) -> Option<FileAccess> {
-        let place = self.resolve_directory(path).ok()?;
-        let file = match path.ends_with('/') {
-            true => File::open(place.join("")),
-            false => open_regular(&place),
-        };
-        FileAccess::of(&file.ok()?).ok()
+        let entry = self.entry(path).ok()??;
+        let kind = if path.ends_with('/') { FileType::Directory } else { FileType::RegularFile };
+        entry.status().filter(|found| found.kind() == kind)?;
+        FileAccess::of(&entry.open(OFlags::RDONLY).ok()?).ok()
     }
 
     /// Returns nothing if the content cannot be read.

@@ -2,54 +2,63 @@
 
 use std::cell::OnceCell;
 use std::collections::{HashMap, HashSet};
-use std::fs::{self, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use rustix::fs::{AtFlags, CWD, StatxFlags, makedev, statx};
 use rustix::process::{Flock, FlockType, fcntl_getlk};
 
-use compute_base::private_file::open_regular;
-
 /// The mode of a link in `/proc/PID/fd` is that of its descriptor.
+const OWNER_READ: u32 = 0o400;
 const OWNER_WRITE: u32 = 0o200;
 
 /// One pass over all processes finds them, when the first is needed.
-#[derive(Default)]
-pub struct OpenInodes(OnceCell<InodeUses>);
+pub struct OpenInodes(Option<OnceCell<InodeUses>>);
 
-/// For each device and inode, whether it is mapped or open for writing.
-type InodeUses = HashMap<(u64, u64), bool>;
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum InodeUse {
+    Unused,
+    Read,
+    /// Locked, mapped or open for writing.
+    Protected,
+}
+
+/// The use of each device and inode.
+type InodeUses = HashMap<(u64, u64), InodeUse>;
 
 impl OpenInodes {
-    pub fn has(&self, path: &Path) -> bool {
-        self.use_of(path).is_some()
+    pub const fn of_processes() -> Self {
+        Self(Some(OnceCell::new()))
     }
 
-    /// Returns whether a file is locked, mapped or open for writing.
-    pub fn protects(&self, path: &Path) -> bool {
-        self.use_of(path) == Some(true) || is_locked(path)
+    /// Returns a view for files that no other program uses.
+    pub const fn none() -> Self {
+        Self(None)
     }
 
-    fn use_of(&self, path: &Path) -> Option<bool> {
-        let found = path.symlink_metadata().ok()?;
-        self.0.get_or_init(scan).get(&(found.dev(), found.ino())).copied()
+    pub const fn has_others(&self) -> bool {
+        self.0.is_some()
+    }
+
+    pub fn use_of(&self, inode: (u64, u64)) -> InodeUse {
+        let found = self.0.as_ref().and_then(|uses| uses.get_or_init(scan).get(&inode));
+        found.copied().unwrap_or(InodeUse::Unused)
     }
 }
 
 /// A lock also shows a process of another user, container or machine.
-fn is_locked(path: &Path) -> bool {
-    let Ok(file) = open_regular(path) else { return false };
-    matches!(fcntl_getlk(&file, &Flock::from(FlockType::WriteLock)), Ok(Some(_)))
-        || matches!(file.try_lock(), Err(TryLockError::WouldBlock))
+pub fn is_locked(file: &File) -> bool {
+    matches!(fcntl_getlk(file, &Flock::from(FlockType::WriteLock)), Ok(Some(_)))
+        || matches!(file.try_lock().map(|()| file.unlock()), Err(TryLockError::WouldBlock))
 }
 
 fn scan() -> InodeUses {
     let entries = |path: &Path| fs::read_dir(path).into_iter().flatten().flatten();
     let mut inodes = InodeUses::new();
-    let mut add = |path: &Path, is_protected: bool| {
+    let mut add = |path: &Path, usage: InodeUse| {
         if let Some(inode) = inode_at(path) {
-            *inodes.entry(inode).or_default() |= is_protected;
+            inodes.entry(inode).and_modify(|it| *it = usage.max(*it)).or_insert(usage);
         }
     };
     let mut mapped = HashSet::new();
@@ -59,15 +68,21 @@ fn scan() -> InodeUses {
         }
         let process = process.path();
         for link in entries(&process.join("fd")) {
-            add(&link.path(), link.metadata().is_ok_and(|it| it.mode() & OWNER_WRITE != 0));
+            // A mere handle has neither bit, and those of this process are among them.
+            let mode = link.metadata().map_or(0, |it| it.mode());
+            if mode & OWNER_WRITE != 0 {
+                add(&link.path(), InodeUse::Protected);
+            } else if mode & OWNER_READ != 0 {
+                add(&link.path(), InodeUse::Read);
+            }
         }
-        add(&process.join("cwd"), false);
+        add(&process.join("cwd"), InodeUse::Read);
         // On btrfs and overlayfs, the device of a map is not that of `stat`. So its path is used.
         let maps = fs::read(process.join("maps")).unwrap_or_default();
         let maps = String::from_utf8_lossy(&maps);
         mapped.extend(maps.lines().filter_map(|line| Some(line[line.find('/')?..].to_owned())));
     }
-    mapped.iter().for_each(|path| add(Path::new(path), true));
+    mapped.iter().for_each(|path| add(Path::new(path), InodeUse::Protected));
     inodes
 }
 
@@ -82,8 +97,8 @@ mod tests {
     #[test]
     fn a_lock_shows_without_its_process() {
         let file = tempfile::NamedTempFile::new().unwrap();
-        assert!(!super::is_locked(file.path()));
+        assert!(!super::is_locked(&file.reopen().unwrap()));
         file.as_file().lock_shared().unwrap();
-        assert!(super::is_locked(file.path()));
+        assert!(super::is_locked(&file.reopen().unwrap()));
     }
 }

@@ -6,6 +6,7 @@ use std::io::{self, Read};
 use serde::{Deserialize, Serialize};
 
 use super::access::FileAccess;
+use super::entry::FileIdentity;
 use crate::target::TargetDirectory;
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
@@ -29,9 +30,15 @@ pub struct PathChange {
     pub is_source: bool,
     pub is_destination: bool,
     pub staged: Option<StagedName>,
+    /// The file that has had the content `before`.
+    #[serde(default)]
+    pub examined: Option<FileIdentity>,
+    /// Whether a program reads that file, and may expect it to grow.
+    #[serde(skip)]
+    pub is_followed: bool,
 }
 
-/// The place of a new content until its rename.
+/// The place of a slot.
 #[derive(Clone, Serialize, Deserialize)]
 pub struct StagedName {
     pub directory: String,
@@ -53,6 +60,17 @@ impl WritePlan {
 
     pub fn creates(&self, path: &str) -> bool {
         self.changes.get(path).is_some_and(|it| it.before.is_none())
+    }
+
+    /// Returns whether a removed path must go before the new ones can be made.
+    pub(crate) fn makes_room(&self, path: &str) -> bool {
+        self.creates(&as_other_kind(path)) || self.replaced_directory_above(path).is_some()
+    }
+
+    /// Returns the directory above a path whose name a new file takes.
+    pub(crate) fn replaced_directory_above<'a>(&self, path: &'a str) -> Option<&'a str> {
+        let mut removed = parents(path).take_while(|it| self.removes(it));
+        removed.find(|it| self.creates(it.trim_end_matches('/')))
     }
 }
 

@@ -3,6 +3,7 @@
 mod streams;
 mod directories;
 mod patches;
+mod transactions;
 mod fresh;
 mod previews;
 mod proofs;

@@ -15,7 +15,8 @@ use compute_base::private_file::open_regular;
 use compute_base::time::unix_ms;
 use compute_view::session::{StepFile, StepHead, is_visible_path};
 use compute_write_back::{
-    NewContents, PathChange, SHARED_BITS, WritePlan, WriteRefusal, as_other_kind, first_of, parents,
+    NewContents, PathChange, SHARED_BITS, TargetHandles, WritePlan, WriteRefusal, as_other_kind,
+    first_of, parents,
 };
 
 #[derive(Serialize)]
@@ -104,17 +105,20 @@ impl Workspace {
         after_step: u64,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<Vec<RestoredFile>> {
-        let mut plan = self.plan_restore(wanted, notes)?;
+        let handles = self.handles();
+        let mut plan = self.plan_restore(&handles, wanted, notes)?;
         let contents = NewContents::default();
         let mut obstacles = WriteRefusal::default();
         for path in plan.changes.keys().filter(|path| plan.creates(path)) {
-            if self.metadata(path).is_some() && !plan.removes(&as_other_kind(path)) {
+            if handles.metadata(path).is_some() && !plan.removes(&as_other_kind(path)) {
                 obstacles.add(path, "something else has this name now; move it away");
             }
         }
         obstacles
             .into_result()
-            .and_then(|()| self.prepare_recorded(&mut plan, &FileListing::default(), &contents))
+            .and_then(|()| {
+                self.prepare_recorded(&handles, &mut plan, &FileListing::default(), &contents)
+            })
             .map_err(|it| {
                 anyhow!("no file was changed: {}", Vec::from_iter(it.lines()).join(". "))
             })?;
@@ -124,7 +128,7 @@ impl Workspace {
         plan.purpose = PlanPurpose::Restore { after_step };
         Journal::write_record(&self.journal.pending_path(), &plan)
             .inspect_err(|_| self.discard(&plan))?;
-        notes.extend(self.complete(&mut plan, &contents)?);
+        notes.extend(self.complete(&mut plan, |plan| handles.apply(plan))?);
         let files = plan.changed_files().map(|(path, change)| RestoredFile {
             path: path.clone(),
             removed: change.after.is_none(),
@@ -136,6 +140,7 @@ impl Workspace {
     /// Compares the wanted state with the directory, and keeps each content that it replaces.
     fn plan_restore(
         &self,
+        handles: &TargetHandles<'_>,
         wanted: PathChanges,
         notes: &mut Vec<String>,
     ) -> anyhow::Result<RecordedPlan> {
@@ -146,9 +151,9 @@ impl Workspace {
         }
         let mut present = Vec::new();
         for (path, change) in &mut plan.changes {
-            let found = self.metadata(path).filter(|it| it.is_dir() == path.ends_with('/'));
+            let found = handles.metadata(path).filter(|it| it.is_dir() == path.ends_with('/'));
             let Some(found) = found else { continue };
-            let keep = || self.journal.keep(open_regular(&self.resolve(path)?)?);
+            let keep = || self.journal.keep(open_regular(&handles.resolve(path)?)?);
             let (bytes, blake3) = match found.is_dir() {
                 true => (0, Digest::of(b"")),
                 false => keep().context(format!("cannot keep a copy of `{path}`; move it away"))?,
@@ -158,8 +163,8 @@ impl Workspace {
             present.push(StepFile { path: path.clone(), bytes, blake3, modified_unix_ms });
         }
         plan.changes.retain(|_, it| it.before != it.after || it.access.is_some());
-        notes.extend(self.spare_directories(&mut plan, &FileListing::default()));
-        self.choose_modes(&mut plan, &present, &NewContents::default());
+        notes.extend(handles.spare_directories(&mut plan, &FileListing::default()));
+        handles.choose_modes(&mut plan, &present, &NewContents::default());
         for (path, change) in &mut plan.changes {
             if let Some(access) = wanted.get(path).and_then(|it| it.access.clone()) {
                 change.access = Some(access);

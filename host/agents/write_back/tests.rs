@@ -183,8 +183,10 @@ fn a_directory_ends_as_natively_or_unchanged() {
 
 #[test]
 fn recovery_spares_later_edits_and_loses_no_moved_file() {
-    // Earlier releases leave only the proof.
-    for point in [None, Some(2), Some(3)] {
+    // Earlier releases leave only the proof. At the fourth point, `a` is replaced.
+    for (point, expected) in
+        [(None, ["b", "mine", "a"]), (Some(2), ["a", "b", "mine"]), (Some(4), ["b", "mine", "a"])]
+    {
         let top = generate(0);
         let step = SimulatedStep::run(top.path(), |it| swap(&it.join("a"), &it.join("b"))).unwrap();
         match point {
@@ -194,7 +196,7 @@ fn recovery_spares_later_edits_and_loses_no_moved_file() {
         fs::write(top.path().join("b"), "mine").unwrap();
         step.recover();
         let texts: Vec<_> = image_of(top.path()).into_values().take(3).map(|it| it.1).collect();
-        assert_eq!(texts, ["b", "mine", "a"]);
+        assert_eq!(texts, expected);
     }
 }
 
@@ -356,7 +358,7 @@ fn a_file_keeps_its_acl_and_gets_no_other() {
         share(&top.path().join("d"), "default");
         let _ = std::os::unix::fs::chown(top.path().join(from), None, Some(54_300));
         let step = SimulatedStep::run(top.path(), |it| shell(it, script)).unwrap();
-        let access = |path| step.workspace.access_of(path);
+        let access = |path| step.workspace.handles().access_of(path);
         let before = access(from);
         assert_eq!(access("a").unwrap().acls.len(), 1);
         step.write(&step.output()).unwrap();
@@ -401,9 +403,9 @@ fn a_moved_file_is_not_opened_to_another_group() {
             let setup = format!("cp b twin; chmod 640 a b twin; chgrp 54300 {other}");
             shell(top.path(), &setup).unwrap();
             let step = SimulatedStep::run(top.path(), |it| shell(it, script)).unwrap();
-            let before = step.workspace.access_of("b").unwrap();
+            let before = step.workspace.handles().access_of("b").unwrap();
             step.write(&step.output()).unwrap();
-            let after = step.workspace.access_of(to).unwrap();
+            let after = step.workspace.handles().access_of(to).unwrap();
             assert!(after.group == before.group || after.mode == 0o600, "{script}");
         }
     }

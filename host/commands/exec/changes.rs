@@ -51,14 +51,22 @@ impl<'a> ChangesArchive<'a> {
         SeparateStreams { output, error, order }
     }
 
+    /// Returns the entries that the guest has left in its scratch directory.
+    pub fn scratch_paths(&self) -> Vec<String> {
+        let Some(TreeEntry::File(names)) = self.0.get(Path::new(SCRATCH)) else {
+            return Vec::new();
+        };
+        String::from_utf8_lossy(names)
+            .split_terminator('\0')
+            .map(|it| format!("tmp/{it}"))
+            .collect()
+    }
+
     /// Tells a user who wants the changes of files that look like those of the project.
     pub fn note_scratch(&self, args: &ExecArgs) {
-        if let Some(TreeEntry::File(names)) = self.0.get(Path::new(SCRATCH))
-            && (args.write || args.diff)
-        {
-            let names = String::from_utf8_lossy(names);
-            let paths = Vec::from_iter(names.split_terminator('\0').map(|it| format!("tmp/{it}")));
-            let remedy = "to keep them, create `tmp` in the guest's top directory";
+        let paths = self.scratch_paths();
+        if !paths.is_empty() && (args.write || args.diff) {
+            let remedy = "to keep them, add `--dir DIR::/tmp`";
             let note = format!("files in the scratch directory are dropped: {}", first_of(&paths));
             print_error("note", &format_args!("{note}; {remedy}"));
         }

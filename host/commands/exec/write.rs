@@ -1,18 +1,21 @@
 //! `--write`: turns the changes of a guest into one transaction, or refuses all of them.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
 
 use super::changes::{GuestChange, TreeEntry, entries_of};
+use super::interrupts;
 use super::options::ExecArgs;
-use crate::print_error;
+use super::preview::FinishedExec;
+use crate::{ExitStatus, print_error};
 use compute_base::digest::Digest;
 use compute_base::text::shell_word;
 use compute_base::time::system_clock;
 use compute_files::inputs::is_hidden;
+use compute_files::left_out::first_of;
 use compute_files::project::Project;
 use compute_interface::exclude::{ExcludePatterns, is_system_file};
 use compute_view::session::StepFile;
@@ -41,6 +44,10 @@ impl GuestView for ProjectView {
     fn forbids(&self, _: &str) -> Option<String> {
         None
     }
+
+    fn is_interrupted(&self) -> bool {
+        interrupts::is_raised()
+    }
 }
 
 /// A transaction that nothing refuses so far.
@@ -56,40 +63,48 @@ pub struct CheckedChanges<'a> {
 impl<'a> CheckedChanges<'a> {
     /// Returns `None` if there is nothing to write.
     pub fn new(
-        changes: &[GuestChange<'a>],
+        run: &FinishedExec<'a>,
         args: &ExecArgs,
-        project: &Project,
         records: &PlanRecords,
     ) -> anyhow::Result<Option<Self>> {
-        let allowed =
-            allowed_changes(changes, &args.hidden_patterns()?, project).map_err(refused)?;
+        let allowed = allowed_changes(run, &args.hidden_patterns()?).map_err(refused)?;
         let Some(top) = common_directory(&allowed) else { return Ok(None) };
-        let (target, view) = (records.target(top.to_owned()), ProjectView::new(project, top)?);
+        let (target, view) = (records.target(top.to_owned()), ProjectView::new(run.project, top)?);
         let mut plan = plan_of(&allowed, top)?;
         let sides = allowed.iter().flat_map(|change| [&change.before, &change.after]).flatten();
         let contents = sides.map(content).collect();
-        let spared = target.spare_directories(&mut plan, &view);
-        target.choose_modes(&mut plan, &Vec::from_iter(view.first.values().cloned()), &contents);
-        target.drop_refused_touches(&mut plan, &view);
-        target.check(&plan, &view).map_err(refused)?;
+        let handles = target.handles();
+        let spared = handles.spare_directories(&mut plan, &view);
+        handles.choose_modes(&mut plan, &Vec::from_iter(view.first.values().cloned()), &contents);
+        // A refusal must not replace the pack of an earlier command.
+        if args.out.is_some() {
+            handles.check(&mut plan, &view).map_err(refused)?;
+        }
         Ok(Some(Self { target, plan, view, contents, spared }))
     }
 
-    pub fn apply(self, records: &PlanRecords) -> anyhow::Result<()> {
+    /// An interrupt before the commit changes nothing, and a later one comes too late.
+    pub fn apply(self, records: &PlanRecords) -> anyhow::Result<ExitStatus> {
         let Self { target, plan, view, contents, spared } = self;
-        let missed = records.write(&target, plan, &view, &contents)?.map_err(refused)?;
+        let turn = records.turn()?;
+        // The exit code must tell what was written.
+        std::mem::forget(interrupts::delay());
+        let missed = match turn.write(&target, plan, &view, &contents)? {
+            Err(_) if interrupts::is_raised() => return Ok(ExitStatus::Interrupted),
+            written => written.map_err(refused)?,
+        };
         spared.iter().for_each(|note| print_error("note", note));
         ensure!(missed.is_empty(), "only some changes are written: {}", missed.join("; "));
-        Ok(())
+        Ok(ExitStatus::Done)
     }
 }
 
 /// Tells a user without `--write` what that option would do.
-pub fn note_unwritten(changes: &[GuestChange<'_>], args: &ExecArgs, project: &Project) {
+pub fn note_unwritten(run: &FinishedExec<'_>, args: &ExecArgs) {
     let diff = if args.diff { "" } else { "--diff shows the changes, and " };
     let note = |end: &str| print_error("note", &format_args!("nothing is written; {diff}{end}"));
-    match allowed_changes(changes, &ExcludePatterns::default(), project) {
-        Ok(_) if changes.iter().any(GuestChange::differs) => note("--write applies them"),
+    match allowed_changes(run, &ExcludePatterns::default()) {
+        Ok(_) if run.changes.iter().any(GuestChange::differs) => note("--write applies them"),
         Ok(_) => {}
         Err(refusal) => {
             note("--write would refuse these:");
@@ -123,21 +138,46 @@ fn refused(refusal: WriteRefusal) -> anyhow::Error {
 }
 
 /// Returns the changes to make. A new time alone is no reason to refuse the others.
-fn allowed_changes<'a, 'b>(
-    changes: &'a [GuestChange<'b>],
+fn allowed_changes<'a>(
+    run: &FinishedExec<'a>,
     hidden: &ExcludePatterns,
-    project: &Project,
-) -> Result<Vec<&'a GuestChange<'b>>, WriteRefusal> {
-    let mut refusal = WriteRefusal::default();
+) -> Result<Vec<&'a GuestChange<'a>>, WriteRefusal> {
+    let mut refusal = check_scratch(run);
     let mut allowed = Vec::new();
-    for change in changes {
-        match objection(change, hidden, project) {
+    for change in run.changes {
+        match objection(change, hidden, run.project) {
             None => allowed.push(change),
             Some(why) if change.differs() => refusal.add(&change.shown().to_string_lossy(), &why),
             Some(_) => {}
         }
     }
     refusal.into_result().map(|()| allowed)
+}
+
+/// Refuses each file that may have moved to the scratch directory. The output has only the names
+/// at the top of that directory, and any of them may be an archive or a renamed file.
+fn check_scratch(run: &FinishedExec<'_>) -> WriteRefusal {
+    let mut refusal = WriteRefusal::default();
+    let dropped = run.archive.scratch_paths();
+    if dropped.is_empty() {
+        return refusal;
+    }
+    let why = format!(
+        "its content may be in {}, and the scratch directory is dropped; to keep that, add \
+        `--dir DIR::/tmp`",
+        first_of(&dropped)
+    );
+    let names: HashSet<_> = dropped.iter().filter_map(|it| Path::new(it).file_name()).collect();
+    let written = run.changes.iter().filter_map(|change| change.after.as_ref());
+    let kept: HashSet<_> = written.map(content).chain([&[][..]]).collect();
+    for change in run.changes {
+        let is_gone = change.before.as_ref().is_some_and(|it| !kept.contains(content(it)));
+        let has_successor = change.after.as_ref().is_some_and(|it| !content(it).is_empty());
+        if is_gone && (!has_successor || change.below.iter().any(|name| names.contains(name))) {
+            refusal.add(&change.shown().to_string_lossy(), &why);
+        }
+    }
+    refusal
 }
 
 fn objection(

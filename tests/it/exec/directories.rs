@@ -173,11 +173,7 @@ fn a_file_that_has_changed_meanwhile_is_not_overwritten() {
 fn of_commands_that_have_read_the_same_file_only_one_writes_it() {
     let here = project();
     let start = |number: usize| {
-        // The first two write the same bytes, as two increments of a counter do.
-        here.file(
-            format!("{number}.wat"),
-            tool(&format!("out ?; copy; write a {}", number.max(1))),
-        );
+        here.file(format!("{number}.wat"), tool(&format!("out ?; copy; write a {number}")));
         let mut command = here.command(format!("exec --dir p::. --write {number}.wat").split(' '));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
         let mut child = command.spawn().unwrap();

@@ -1,0 +1,107 @@
+//! `--write` beside signals, backups and other file systems. `host/write_back/tests.rs` has the
+//! kills and the edits.
+
+use std::fs;
+use std::io::Read as _;
+use std::process::{Command, Stdio};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::{exec, files_in, tool};
+use crate::support::{Ran, Workplace, precompiled_node, require};
+
+#[test]
+fn an_interrupt_during_the_diff_writes_nothing() {
+    let here = Workplace::new();
+    here.file("p/a", "line\n".repeat(100_000));
+    here.file("tool.wat", tool("write a new"));
+    let before = files_in(&here.path("p"));
+    for signal in [Signal::INT, Signal::TERM] {
+        let mut command = here.command("exec --dir p::. --diff --write tool.wat".split(' '));
+        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut diff = child.stdout.take().unwrap();
+        diff.read_exact(&mut [0]).unwrap();
+        kill_process(Pid::from_child(&child), signal).unwrap();
+        assert_eq!(child.wait().unwrap().code(), Some(130));
+        assert!(files_in(&here.path("p")) == before);
+    }
+}
+
+#[test]
+fn a_file_that_has_moved_to_the_scratch_directory_stays() {
+    for (steps, is_refused) in [
+        ("rename a tmp/b", true),
+        ("rename d tmp/e", true),
+        ("rename a tmp/a; write a new", true),
+        ("write tmp/all.zip x; write a ", true),
+        ("write tmp/log x; write a new", false),
+        ("write tmp/log x; rename a b", false),
+        ("write tmp/log x; remove tmp/log; remove a", false),
+    ] {
+        let here = Workplace::new();
+        here.file("p/a", "a");
+        here.file("p/d/c", "c");
+        let before = files_in(&here.path("p"));
+        let preview = exec(&here, "--dir p::.", steps).stderr;
+        assert_eq!(preview.contains("would refuse"), is_refused, "{steps}: {preview}");
+        let ran = exec(&here, "--dir p::. --write", steps);
+        assert_eq!(ran.code, if is_refused { 125 } else { 0 }, "{steps}: {ran:?}");
+        assert_eq!(files_in(&here.path("p")) == before, is_refused, "{steps}");
+        if is_refused {
+            fs::create_dir(here.path("kept")).unwrap();
+            assert_eq!(exec(&here, "--dir p::. --dir kept::/tmp --write", steps).code, 0);
+            assert!(!files_in(&here.path("kept")).is_empty());
+        }
+    }
+}
+
+#[test]
+fn a_backup_has_no_open_transaction() {
+    let here = Workplace::new();
+    here.file("p/a", "a");
+    assert_eq!(exec(&here, "--dir p::. --write", "remove a").code, 0);
+    here.file("node-data/state/write-backs/committed", "{}");
+    assert_eq!(here.run("backup copy").code, 0);
+    assert!(here.path("copy/state").is_dir() && !here.path("copy/state/write-backs").exists());
+}
+
+#[test]
+fn a_thousand_nested_directories_are_written() {
+    let here = Workplace::new();
+    fs::create_dir(here.path("p")).unwrap();
+    let deepest = ["d"; 1_000].join("/");
+    let length = "(i32.sub (i32.shl (local.get 0) (i32.const 1)) (i32.const 1))";
+    let program = crate::support::wasi::program(&format!(
+        "(data (i32.const 1024) \"{deepest}\")
+        (func (export \"_start\") (local i32) (loop
+          (local.set 0 (i32.add (local.get 0) (i32.const 1)))
+          (drop (call $path_create_directory (i32.const 3) (i32.const 1024) {length}))
+          (br_if 0 (i32.lt_u (local.get 0) (i32.const 1000)))))"
+    ));
+    here.file("deep.wat", program);
+    assert_eq!(here.run("exec --dir p::. --write deep.wat").code, 0);
+    assert!(here.path("p").join(deepest).is_dir());
+}
+
+/// This driver has neither flags for a rename nor hard links.
+#[test]
+fn a_file_system_without_an_exchange_gets_all_changes() {
+    if !["mount", "loop-devices", "fuse", "mkfs.exfat", "mount.exfat-fuse"].into_iter().all(require)
+    {
+        return;
+    }
+    let here = Workplace::new();
+    here.sparse("image", 16 << 20);
+    here.file("tool.wat", tool("write a new; remove b; mkdir d; rename c d/c"));
+    let script = "exec 2>&1; set -e; mkdir card; mkfs.exfat image >/dev/null
+        loop=$(losetup --find --show image); trap 'umount card; losetup --detach $loop' EXIT
+        mount.exfat-fuse $loop card >/dev/null; for name in a b c; do echo $name >card/$name; done
+        $NODE exec --dir card::. --write tool.wat; cp -r card copy";
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).current_dir(here.path("")).env("NODE", precompiled_node());
+    let ran = Ran::of(shell);
+    assert_eq!(ran.code, 0, "{ran:?}");
+    let expected = [("a", Some("new")), ("d", None), ("d/c", Some("c\n"))];
+    let expected = expected.map(|(path, text)| (path.into(), text.map(str::to_owned)));
+    assert_eq!(files_in(&here.path("copy")), expected.into());
+}
