@@ -30,6 +30,8 @@ TARGET = pathlib.Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resol
 OPTIONS = {
     "meter": ["--package", "compute-meter", "--test", "meter", "--config", "profile.dev.package.compute-meter.opt-level=0"],
     "crash": ["--test", "crash"],
+    "base": ["--package", "compute-base", "--lib"],
+    "write_back": ["--package", "compute-write-back", "--lib"],
     "split": ["--package", "compute-split", "--lib"],
     "sandbox": ["--package", "compute-sandbox", "--lib"],
     "layout": ["--package", "compute-layout", "--lib"],
