@@ -6,7 +6,7 @@
 use std::sync::LazyLock;
 
 use arbitrary::Unstructured;
-use compute_link::library::{DrivenLibrary, UsualDriver};
+use compute_link::library::{DrivenLibrary, LinkerVersion, UsualDriver};
 use compute_link::link;
 use libfuzzer_sys::fuzz_target;
 use wasmparser::{Validator, WasmFeatures};
@@ -29,7 +29,8 @@ fuzz_target!(|bytes: &[u8]| {
 });
 
 static DRIVERS: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
-    [UsualDriver::Extism, UsualDriver::LibFuzzer].map(|it| wat::parse_str(it.text()).unwrap())
+    [UsualDriver::Extism, UsualDriver::LibFuzzer]
+        .map(|it| wat::parse_str(it.text(LinkerVersion::LATEST)).unwrap())
 });
 
 /// The items that a random library and a random driver can share. Each side has both lists.
@@ -74,7 +75,10 @@ fn check_pair(bytes: &[u8], config: wasm_smith::Config) -> arbitrary::Result<()>
 
 fn check_library(library: &[u8], driver: &[u8]) {
     let Ok(both) = DrivenLibrary::read(library, driver) else { return };
-    for module in [None, Some("invoke")].into_iter().filter_map(|it| both.link(it).ok()) {
+    for module in [None, Some("invoke")]
+        .into_iter()
+        .filter_map(|it| both.link(LinkerVersion::LATEST, it).ok())
+    {
         Validator::new_with_features(WasmFeatures::all()).validate_all(&module).unwrap();
     }
 }

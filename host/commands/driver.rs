@@ -12,9 +12,7 @@ use crate::print_error;
 use compute_remote::Session;
 use compute_rerun::{GuestReader, NamedGuest};
 use compute_sandbox::format_of;
-use compute_sandbox::library::{
-    DRIVER_SIGNS, InvokedFunction, LinkOrder, NotLinked, UsualDriver, linked_function,
-};
+use compute_sandbox::library::{DRIVER_SIGNS, LinkOrder, NotLinked, UsualDriver, linked_function};
 
 #[derive(Args, Clone, Default)]
 pub struct DriverArgs {
@@ -37,8 +35,6 @@ pub struct DriverArgs {
 pub struct LibraryRefusal {
     name: String,
     pub reason: NotLinked,
-    /// The library, whose file may have been a pipe.
-    pub bytes: Vec<u8>,
 }
 
 impl DriverArgs {
@@ -47,8 +43,8 @@ impl DriverArgs {
         self.driver.as_deref().filter(|_| self.built_in().is_none()).map(Path::new)
     }
 
-    fn built_in(&self) -> Option<UsualDriver> {
-        UsualDriver::named(self.driver.as_deref()?.to_str()?)
+    fn built_in(&self) -> Option<&str> {
+        self.driver.as_deref()?.to_str().filter(|name| UsualDriver::named(name).is_some())
     }
 
     pub fn order(&self) -> anyhow::Result<LinkOrder> {
@@ -58,9 +54,12 @@ impl DriverArgs {
             format_of(&bytes).with_context(|| format!("cannot use `{}`", file.display()))?;
             self.read.get_or_init(|| bytes);
         }
-        let driver = self.built_in().map(|usual| usual.text().into()).or(self.read.get().cloned());
-        let function = self.invoke.clone().map_or(InvokedFunction::None, InvokedFunction::Named);
-        Ok(LinkOrder { driver, function })
+        Ok(LinkOrder {
+            driver: self.read.get().cloned(),
+            built_in: self.built_in().map(str::to_owned),
+            function: self.invoke.clone(),
+            sought: None,
+        })
     }
 
     /// Returns whether a module may need a driver. Only the confined linker parses it.
@@ -98,9 +97,7 @@ impl DriverArgs {
                     &format_args!("`{shown}` runs from its own entry point; {remedy}"),
                 );
             }
-            Err(reason) => {
-                return Err(LibraryRefusal { name: shown, reason, bytes: module.to_vec() }.into());
-            }
+            Err(reason) => return Err(LibraryRefusal { name: shown, reason }.into()),
         }
         Ok(None)
     }
@@ -125,14 +122,29 @@ impl DriverArgs {
     /// a new library.
     pub fn admit(&self, name: &OsStr, reader: &GuestReader) -> anyhow::Result<NamedGuest> {
         let bytes = guest::bytes_of(reader, name)?;
-        let bytes = if self.driver.is_some() && linked_function(&bytes).is_some() {
+        let linked = self.link_unless_linked(name, &bytes, reader)?;
+        let admitted = reader.guest("module", linked.unwrap_or(bytes));
+        admitted.map_err(|error| guest::unusable(name, error))
+    }
+
+    /// Does the same as [`Self::link`], but a module that has its driver keeps that.
+    pub fn link_unless_linked(
+        &self,
+        name: &OsStr,
+        module: &[u8],
+        reader: &GuestReader,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
+        if linked_function(module).is_none() {
+            return self.link(name, module, reader);
+        }
+        let shown = Path::new(name).display().to_string();
+        if let Some(function) = &self.invoke {
+            guest::check_has_functions(module, &shown, function)?;
+        }
+        if self.driver.is_some() {
             self.order()?;
-            let shown = Path::new(name).display();
             print_error("note", &format_args!("`{shown}` has its driver already, and keeps that"));
-            bytes
-        } else {
-            self.link(name, &bytes, reader)?.unwrap_or(bytes)
-        };
-        reader.guest("module", bytes).map_err(|error| guest::unusable(name, error))
+        }
+        Ok(None)
     }
 }

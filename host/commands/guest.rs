@@ -15,11 +15,11 @@ use compute_files::Spool;
 use compute_files::job_inputs::JobInputArgs;
 use compute_jobs::job::{BUILT_IN, BuiltInModule, built_in_named};
 use compute_jobs::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
-use compute_remote::modules::ShowModule;
+use compute_remote::modules::{ShowModule, download};
 use compute_remote::{LocalName, Session, SliceConfig};
 use compute_rerun::{GuestError, GuestReader, JobInputs, SliceSource, Verifier};
 use compute_runner::batch::{BatchRequest, GuestSource};
-use compute_sandbox::library::linked_function;
+use compute_sandbox::library::{OtherFunction, linked_function};
 use compute_sandbox::{
     ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
     Refusal, THIS_PROGRAM, format_of,
@@ -111,19 +111,40 @@ pub fn link(request: &mut BatchRequest, session: &Session) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Refuses a [linked](link) guest that would take the name of a function for an argument. A module
-/// that only a remote has is not checked.
-pub fn check_invocable(
+/// Refuses a [linked](link) guest that would run another function than the request names: by
+/// `invoked`, or else by its first argument.
+pub fn check_function(
     request: &BatchRequest,
-    function: &str,
+    invoked: Option<&str>,
     session: &Session,
 ) -> anyhow::Result<()> {
-    match &request.guest {
-        GuestSource::Module(wasm) => check_has_functions(&wasm.0, &request.guest_name, function),
-        GuestSource::Stored(digest) if let Ok(wasm) = session.node.modules()?.read(digest) => {
-            check_has_functions(&wasm, &request.guest_name, function)
+    let name = &request.guest_name;
+    let own = match (&request.guest, invoked) {
+        (GuestSource::Module(wasm), Some(function)) => {
+            return check_has_functions(&wasm.0, name, function);
         }
-        _ => Ok(()),
+        (GuestSource::Stored(digest), Some(function)) => {
+            return check_has_functions(&read_anywhere(digest, session)?, name, function);
+        }
+        (GuestSource::Module(wasm), None) => linked_function(&wasm.0).map(str::to_owned),
+        // A remote checks a module that is not stored here.
+        (GuestSource::Stored(digest), None) if !request.args.0.is_empty() => {
+            session.node.modules()?.linked_function(digest)?
+        }
+        _ => None,
+    };
+    let checked = OtherFunction::check(&own.unwrap_or_default(), &request.args.0);
+    checked.with_context(|| format!("cannot run `{name}`"))
+}
+
+/// Returns a module of this node, or else of the command's remote.
+fn read_anywhere(digest: &Digest, session: &Session) -> anyhow::Result<Vec<u8>> {
+    match (session.node.modules()?.read(digest), &session.remote) {
+        (Err(StoredError::NotFound(_)), Some(remote)) => {
+            let api = remote.api()?;
+            api.runtime.block_on(download(&api.client, digest))
+        }
+        (stored, _) => Ok(stored?),
     }
 }
 

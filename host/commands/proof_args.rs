@@ -15,7 +15,6 @@ use compute_files::project::GuestDirectory;
 use compute_files::{Spool, TreeFilter};
 use compute_remote::Session;
 use compute_sandbox::OutputSource;
-use compute_sandbox::library::NotLinked;
 use compute_verifier::{GivenLibrary, GivenParts, HeldFiles, JobParts};
 
 /// The guest to run on a slice, and its arguments.
@@ -102,16 +101,21 @@ impl ProofArgs {
             ..GivenParts::default()
         };
         for name in modules {
-            match call.admit(name, &reader).map_err(anyhow::Error::downcast) {
-                Ok(module) => {
-                    given.modules.push(module);
-                    given.module_names.push(name.into());
-                }
-                // Each proof tells which function it has called.
-                Err(Ok(LibraryRefusal { reason: NotLinked::NeedsFunction(_), bytes, .. })) => {
-                    given.libraries.push(GivenLibrary::new(name.into(), bytes, call.order()?));
-                }
-                Err(refusal) => return Err(refusal.map_or_else(|other| other, Into::into)),
+            let bytes = guest::bytes_of(&reader, name)?;
+            let is_library = match call.link_unless_linked(name, &bytes, &reader) {
+                Ok(linked) => linked.is_some(),
+                Err(error) => match error.downcast_ref::<LibraryRefusal>() {
+                    Some(refusal) if refusal.reason.may_link_for_a_proof() => true,
+                    _ => return Err(error),
+                },
+            };
+            if is_library {
+                // Each proof tells the linker's version, and the function that it has called.
+                given.libraries.push(GivenLibrary::new(name.into(), bytes, call.order()?));
+            } else {
+                let module = reader.guest("module", bytes);
+                given.modules.push(module.map_err(|error| guest::unusable(name, error))?);
+                given.module_names.push(name.into());
             }
         }
         JobParts::new(session, reader, given)

@@ -301,10 +301,10 @@ fn run_slices(
 ) -> anyhow::Result<ExitStatus> {
     ensure!(args.runtime.is_none() || args.python.is_some(), "--runtime needs --python");
     let mut request = BatchRequest { files: slices, ..request(args, &step, session)? };
-    if let Some(function) = &args.call.invoke {
+    if args.call.invoke.is_some() {
         guest::link(&mut request, session)?;
-        guest::check_invocable(&request, function, session)?;
     }
+    guest::check_function(&request, args.call.invoke.as_deref(), session)?;
     let result_files = args.out.as_ref().map(|out| result_files(out, args, &step, files, session));
     let result_files = result_files.transpose()?;
     let has_no_input = args.paths.is_empty() && !args.lists.is_given();

@@ -4,20 +4,21 @@
 //! The two import each other. So both are declared first, and then both are copied.
 
 mod error;
+mod version;
+mod function;
 mod side;
 mod drivers;
 mod linker;
 
 use wasm_encoder::{CustomSection, Module, Section as _};
-use wasmparser::{Parser, Payload};
 
 pub use self::drivers::{DRIVER_SIGNS, UsualDriver};
 pub use self::error::LibraryError;
+use self::function::SECTION;
+pub use self::function::{OtherFunction, linked_function, read_linked_function};
 use self::linker::{INVOKE, LIBRARY, LibraryLinker};
 use self::side::LinkSide;
-
-/// The section that marks a linked module. It has the name of the invoked function, if any.
-const SECTION: &str = "driver";
+pub use self::version::LinkerVersion;
 
 /// A library and a driver that are valid.
 pub struct DrivenLibrary<'a> {
@@ -56,13 +57,18 @@ impl<'a> DrivenLibrary<'a> {
     /// # Errors
     ///
     /// [`LibraryError`] names the import or the export that does not fit.
-    pub fn link(&self, function: Option<&str>) -> Result<Vec<u8>, LibraryError> {
+    pub fn link(
+        &self,
+        version: LinkerVersion,
+        function: Option<&str>,
+    ) -> Result<Vec<u8>, LibraryError> {
         match (self.invoke(), function) {
             (Some(_), None) => return Err(LibraryError::needs_function(self.functions())),
             (None, Some(_)) => return Err(LibraryError::NoInvoke),
             _ => {}
         }
-        let (mut module, summary) = LibraryLinker::link(&self.library, &self.driver, function)?;
+        let (mut module, summary) =
+            LibraryLinker::link(version, &self.library, &self.driver, function)?;
         // Only the validator sees all mismatches, such as those of types that refer to others.
         LinkSide::validate("linked module", &module)?;
         let mut section = Vec::new();
@@ -72,13 +78,4 @@ impl<'a> DrivenLibrary<'a> {
         summary.insert_into(&mut module);
         Ok(module)
     }
-}
-
-/// Returns the invoked function of a library that has its driver: empty if the driver invokes none.
-/// Reads only the first two sections.
-pub fn linked_function(module: &[u8]) -> Option<&str> {
-    Parser::new(0).parse_all(module).take(3).find_map(|payload| match payload {
-        Ok(Payload::CustomSection(it)) if it.name() == SECTION => str::from_utf8(it.data()).ok(),
-        _ => None,
-    })
 }

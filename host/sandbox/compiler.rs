@@ -19,7 +19,7 @@ use compute_meter as meter;
 
 pub use self::child::{COMMAND, serve_arguments, serve_one_module};
 use self::children::{Children, Reply};
-pub use self::library::{InvokedFunction, LinkOrder, NotLinked};
+pub use self::library::{LinkOrder, NotLinked};
 use self::pipe::PrepareGoal;
 use super::engine::{self, CodeTier, CompileEngine, IMAGE_BYTES_ALWAYS};
 use super::error::SandboxError;

@@ -182,8 +182,10 @@ pub mod examine {
 /// Libraries, and the drivers that are linked with them.
 #[doc(hidden)]
 pub mod library {
-    pub use super::compiler::{InvokedFunction, LinkOrder, NotLinked};
-    pub use compute_world::component::library::{DRIVER_SIGNS, UsualDriver, linked_function};
+    pub use super::compiler::{LinkOrder, NotLinked};
+    pub use compute_world::component::library::{
+        DRIVER_SIGNS, OtherFunction, UsualDriver, linked_function, read_linked_function,
+    };
 }
 
 /// The world of a process, and the output `changes`.

@@ -138,7 +138,8 @@ impl SplitHead {
         }
         let args = steps.reduce_arg.into_iter().map(String::into_bytes).collect();
         let reduce = steps.reduce.map(|module| RequestHead::of_module(service, caller, module));
-        let reduce = reduce.transpose()?.map(|head| head.with_body(args, Vec::new()).0);
+        let reduce = reduce.transpose()?.map(|head| head.with_body(args, Vec::new()));
+        let reduce = reduce.transpose()?.map(|(job, _)| job);
         if steps.records.is_some() && steps.record_lines.is_some() {
             return Err(HttpProblem::malformed("give either `records` or `record_lines`"));
         }
@@ -156,7 +157,7 @@ impl SplitHead {
             let detail = "a job of many parts keeps no `file_name`; leave it out";
             return Err(HttpProblem::malformed(detail));
         }
-        let (map, options) = self.map.with_body(args, assets);
+        let (map, options) = self.map.with_body(args, assets)?;
         check_tree(&map.settings)?;
         if options.id.is_some() || map.settings.world.output.is_tree() {
             let detail = "a job of many parts has neither `id` nor `output=tree`, nor `changes`";

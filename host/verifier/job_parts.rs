@@ -129,7 +129,7 @@ impl JobParts {
         let unused = given.iter().find(|it| jobs().all(|job| job.module != **it));
         let library =
             self.given.libraries.iter().find(|it| jobs().all(|job| !it.gives(&job.module)));
-        let library = library.map(|it| format!("no function of `{}` gives it", it.name.display()));
+        let library = library.map(GivenLibrary::mismatch);
         if let Some(unused) = unused.map(|it| format!("this is {it}")).or(library)
             && let Some(Job { module, .. }) = jobs().find(|job| !self.is_given(&job.module))
         {
@@ -169,6 +169,11 @@ impl JobParts {
             return other(format!("the proof is of another conversion: `{to}`"));
         }
         Ok(())
+    }
+
+    /// Returns whether a library gives this module, or else the check of its proof reports a fault.
+    pub(crate) fn may_give(&self, library: &GivenLibrary, module: &Digest) -> bool {
+        library.link(module, &self.reader).is_err() || library.gives(module)
     }
 
     fn is_given(&self, module: &Digest) -> bool {

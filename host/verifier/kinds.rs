@@ -131,21 +131,25 @@ pub fn proofs_in(path: &Path) -> anyhow::Result<Vec<SliceProof>> {
 /// object: because it is damaged, or because the only named module is not its own.
 pub fn unused_modules(paths: &[PathBuf], parts: &JobParts) -> Vec<CheckedPart> {
     let mut unused: Vec<_> = parts.given.modules.iter().zip(&parts.given.module_names).collect();
-    if unused.is_empty() || unused.len() == 1 && !parts.given.is_for_bill {
+    let mut libraries: Vec<_> = parts.given.libraries.iter().collect();
+    let count = unused.len() + libraries.len();
+    if count == 0 || count == 1 && !parts.given.is_for_bill {
         return Vec::new();
     }
     for path in paths {
         let proofs = proofs_in(path).unwrap_or_default();
         unused.retain(|(guest, _)| proofs.iter().all(|proof| proof.job().module != guest.digest));
-        if proofs.is_empty() || unused.is_empty() {
+        libraries.retain(|it| proofs.iter().all(|proof| !parts.may_give(it, &proof.job().module)));
+        if proofs.is_empty() || unused.is_empty() && libraries.is_empty() {
             return Vec::new();
         }
     }
-    let objection = |(_, name): (_, &PathBuf)| {
+    let objection = |name: &PathBuf| {
         let why = format!("no proof uses the module `{}`", name.display());
         CheckedPart::new(PartRole::Program, PartStatus::NotComparable, why)
     };
-    unused.into_iter().map(objection).collect()
+    let names = unused.into_iter().map(|(_, name)| name);
+    names.chain(libraries.into_iter().map(|library| &library.name)).map(objection).collect()
 }
 
 /// Objects if the input of one result of `run` has the name of another's, and its own name holds

@@ -1,4 +1,5 @@
-//! `GivenLibrary`: a library without a named function. The digest in a proof selects one.
+//! `GivenLibrary`: a library. The digest in a proof selects the linker's version, and the function
+//! if none is named.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -8,7 +9,7 @@ use parking_lot::Mutex;
 use compute_base::digest::Digest;
 use compute_rerun::GuestReader;
 use compute_sandbox::PrepareError;
-use compute_sandbox::library::{InvokedFunction, LinkOrder};
+use compute_sandbox::library::LinkOrder;
 
 pub struct GivenLibrary {
     /// The library as the command line spells it.
@@ -24,12 +25,11 @@ impl GivenLibrary {
         Self { name, bytes, order, linked: Mutex::default() }
     }
 
-    /// Links the module with this digest, if one of the library's functions gives it.
+    /// Links the module with this digest, if the library gives it.
     pub(crate) fn link(&self, digest: &Digest, reader: &GuestReader) -> Result<(), PrepareError> {
         let mut linked = self.linked.lock();
         if !linked.contains_key(digest) {
-            let function = InvokedFunction::Giving(*digest);
-            let order = LinkOrder { function, ..self.order.clone() };
+            let order = LinkOrder { sought: Some(*digest), ..self.order.clone() };
             linked.insert(*digest, reader.link(&self.bytes, &order)?.ok());
         }
         Ok(())
@@ -38,6 +38,15 @@ impl GivenLibrary {
     /// Returns a module that [`Self::link`] has found.
     pub(crate) fn module(&self, digest: &Digest) -> Option<Vec<u8>> {
         self.linked.lock().get(digest)?.clone()
+    }
+
+    /// Says that the library does not give the module of a proof.
+    pub(crate) fn mismatch(&self) -> String {
+        let name = self.name.display();
+        match &self.order.function {
+            Some(function) => format!("the function `{function}` of `{name}` does not give it"),
+            None => format!("no function of `{name}` gives it"),
+        }
     }
 
     pub(crate) fn gives(&self, digest: &Digest) -> bool {

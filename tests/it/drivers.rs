@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use crate::support::{TestNode, Workplace, noise};
 
 const PLUGIN: &str = include_str!("../vectors/link-library.wat");
+const COMMAND: &str = include_str!("../vectors/link-library-command.wat");
 
 /// Copies a slice of up to a page through the library's function `twice`.
 const DRIVER: &str = r#"(module (import "library" "memory" (memory 1))
@@ -20,6 +21,7 @@ const LIBRARY: &str = r#"(module (memory 1) (func (export "twice") (param i32) (
 fn workplace() -> Workplace {
     let here = Workplace::new();
     here.file("plugin.wat", PLUGIN);
+    here.file("command.wat", COMMAND);
     here.file("library.wat", LIBRARY);
     here.file("driver.wat", DRIVER);
     here.file("in/a", "quiet");
@@ -31,10 +33,11 @@ fn a_proof_verifies_from_the_library_or_from_a_pack() {
     for (library, run, verify, output) in [
         ("plugin.wat", "--invoke shout", "", "QUIET"),
         ("plugin.wat", "--driver extism --invoke shout", "--invoke shout", "QUIET"),
+        ("command.wat", "--invoke _start", "", "quiet"),
         ("library.wat", "--driver driver.wat", "--driver driver.wat", "quietquiet"),
     ] {
         let (seller, buyer) = (workplace(), workplace());
-        seller.run(&format!("run {library} {run} in/a --out out")).output();
+        assert_eq!(seller.run(&format!("run {library} {run} in/a --out out")).code, 0);
         assert_eq!(std::fs::read(seller.path("out/a.output")).unwrap(), output.as_bytes());
         buyer.file("a.proof", std::fs::read(seller.path("out/a.proof")).unwrap());
         buyer.file("a.output", output);
@@ -76,6 +79,75 @@ fn a_stored_plugin_runs_like_any_module() {
 }
 
 #[test]
+fn no_call_runs_another_function_than_it_names() {
+    let (node, client) = (TestNode::start(), workplace());
+    node.here.file("plugin.wat", PLUGIN);
+    node.here.file("a", "a");
+    node.here.run("module upload plugin.wat --invoke shout --name shout").output();
+    node.add_module("other", r#"(module (memory (export "memory") 1) (func (export "_start")))"#);
+    assert_eq!(node.post("/v1/slices?module=shout&arg=shout&arg=fail", b"a").status(), 200);
+    for (target, headers) in [
+        ("slices?module=shout&arg=fail", &[][..]),
+        ("slices?module=shout&arg=fail", &[("prefer", "respond-async")]),
+        ("splits?split_bytes=4096&module=shout&arg=fail", &[]),
+        ("splits?split_bytes=4096&module=other&reduce=shout&reduce_arg=fail", &[]),
+    ] {
+        node.request(&format!("POST /v1/{target}"), headers, b"a").is_error(422, "other_function");
+    }
+    for command in [
+        "run shout a --arg fail",
+        "run shout a --arg fail --split 1KiB --out out",
+        "verify --module shout a --invoke fail",
+    ] {
+        node.here.run(command).is_error("cannot invoke `fail`");
+    }
+
+    client.file("token", node.here.run("token new client --permission run --save").stdout);
+    let remote = format!("{} --key {} --token-file token", node.url(), node.here.public_key());
+    client.run(&format!("remote add server {remote}")).output();
+    let run = |options: &str| client.run(&format!("run --module {options} in/a --on server"));
+    assert_eq!(run("shout --invoke shout --out -").stdout, "QUIET");
+    for options in ["shout --invoke fail", "shout --arg fail", "other --invoke fail"] {
+        run(options).is_error("cannot invoke `fail`");
+    }
+}
+
+/// `tests/programs/extism_calls.py` compares outputs and outcomes with Extism.
+#[test]
+fn a_plugin_has_its_exit_code_and_a_line_for_each_message() {
+    let here = workplace();
+    here.file("three", "abc");
+    let result = &here.run("run command.wat --invoke _start three --json").json()[0];
+    assert_eq!(result["log"], "printed\ninfo: abc\n", "{result}");
+    assert!(result["outcome"].to_string().contains('3'), "{result}");
+    assert_eq!(result["outcome"]["code"], "failed");
+}
+
+/// The target traps unless its constructor has run and its input is aligned.
+#[test]
+fn a_fuzz_target_has_the_findings_of_libfuzzer() {
+    let here = workplace();
+    let allocator = r#"(func (export "malloc") (param i32) (result i32) (i32.const 1001)) (global"#;
+    here.file("allocating.wat", COMMAND.replacen("(global", allocator, 1));
+    for bytes in 0..20 {
+        here.file(format!("harmless/{bytes}"), "a".repeat(bytes));
+    }
+    for target in ["command.wat", "allocating.wat"] {
+        let run = |input| here.run(&format!("run {target} --driver libfuzzer {input} --json"));
+        assert_eq!(run("harmless").code, 0);
+        for (input, text) in [("X", "exited"), (&"W".repeat(100), "overwritten")] {
+            here.file("finding", input);
+            let result = &run("finding").json()[0];
+            assert_eq!(result["outcome"]["code"], "trap_unreachable");
+            assert!(result["log"].as_str().unwrap().contains(text), "{result}");
+        }
+    }
+    here.file("stripped.wat", COMMAND.replace("$__wasm_call_ctors", "$f"));
+    let refused = here.run("compare stripped.wat --driver libfuzzer harmless --search");
+    refused.is_error("--export=__wasm_call_ctors");
+}
+
+#[test]
 fn a_failure_of_a_plugin_has_its_text() {
     let here = workplace();
     for (function, text) in [("fail", "QUIET"), ("ask", "`extism:host/user#lookup`")] {
@@ -100,6 +172,7 @@ fn a_library_without_a_driver_is_told_so() {
         ("library.wat", "`twice`", "--driver"),
         ("large.wat", "`decode`", "--driver"),
         ("plugin.wat", "`shout`", "--invoke"),
+        ("command.wat", "`_start`", "--invoke"),
     ] {
         for command in ["module check", "module upload", "run in/a --module", "compare in --guest"]
         {
@@ -130,7 +203,7 @@ fn compare_links_each_guest_and_searches_a_fuzz_target() {
 }
 
 /// Each block keeps its length and its marks while others come and go, and the memory of freed
-/// blocks is used again: all of them together exceed the limit many times.
+/// blocks is used again: all of them together exceed the limit three times. Extism needs 20 MiB.
 #[test]
 fn the_blocks_of_a_plugin_are_disjoint_and_reused() {
     const SLOTS: usize = 8;
@@ -171,5 +244,5 @@ fn the_blocks_of_a_plugin_are_disjoint_and_reused() {
     );
     let here = workplace();
     here.file("steps.wat", plugin);
-    here.run("run steps.wat --invoke steps --memory 16MiB in/a").output();
+    here.run("run steps.wat --invoke steps --memory 32MiB in/a").output();
 }

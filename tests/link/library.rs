@@ -3,33 +3,93 @@
 use std::fmt::Write as _;
 
 use compute_link::ComponentSummary;
-use compute_link::library::{DrivenLibrary, LibraryError, UsualDriver, linked_function};
+use compute_link::library::{
+    DrivenLibrary, LibraryError, LinkerVersion, UsualDriver, linked_function, read_linked_function,
+};
 
 use super::{validate, vector};
 
 const RUN: &str = r#"(func (export "run") (result i32) (i32.const 0))"#;
 
 fn link(library: &str, driver: &str, function: Option<&str>) -> Result<Vec<u8>, LibraryError> {
+    link_by(LinkerVersion::LATEST, library, driver, function)
+}
+
+fn link_by(
+    version: LinkerVersion,
+    library: &str,
+    driver: &str,
+    function: Option<&str>,
+) -> Result<Vec<u8>, LibraryError> {
     let [library, driver] = [library, driver].map(|text| wat::parse_str(text).unwrap());
-    DrivenLibrary::read(&library, &driver)?.link(function).inspect(|module| validate(module))
+    DrivenLibrary::read(&library, &driver)?
+        .link(version, function)
+        .inspect(|module| validate(module))
 }
 
 /// Proofs name these digests, so there is no way to bless them.
 #[test]
 fn the_output_with_each_built_in_driver_is_pinned() {
-    let library = std::fs::read_to_string(vector("link-library.wat")).unwrap();
-    let mut digests = String::new();
-    for (name, function) in
-        [("extism", Some("shout")), ("extism", Some("fail")), ("libfuzzer", None)]
-    {
-        let module = link(&library, UsualDriver::named(name).unwrap().text(), function).unwrap();
-        let function = function.unwrap_or_default();
-        assert_eq!(linked_function(&module), Some(function));
-        writeln!(digests, "{}  {name} {function}", blake3::hash(&module)).unwrap();
+    let [plugin, command] = ["link-library.wat", "link-library-command.wat"]
+        .map(|name| std::fs::read_to_string(vector(name)).unwrap());
+    let cases = [
+        (&plugin, "extism", Some("shout")),
+        (&plugin, "extism", Some("fail")),
+        (&plugin, "libfuzzer", None),
+        (&command, "extism", Some("_start")),
+        (&command, "libfuzzer", None),
+    ];
+    for (version, number) in LinkerVersion::ALL.into_iter().rev().zip(1..) {
+        let mut digests = String::new();
+        for (library, name, function) in cases {
+            let driver = UsualDriver::named(name).unwrap().text(version);
+            let module = link_by(version, library, driver, function).unwrap();
+            let function = function.unwrap_or_default();
+            assert_eq!(linked_function(&module), Some(function));
+            assert_eq!(read_linked_function(&module[..]).unwrap().as_deref(), Some(function));
+            writeln!(digests, "{}  {name} {function}", blake3::hash(&module)).unwrap();
+        }
+        let pinned = std::fs::read_to_string(vector(&format!("link-library-v{number}.txt")));
+        let digests = digests.replace(" \n", "\n");
+        assert!(digests == pinned.unwrap(), "version {number} must not change:\n{digests}");
     }
-    let pinned = std::fs::read_to_string(vector("link-library-v1.txt")).unwrap();
-    let digests = digests.replace(" \n", "\n");
-    assert!(digests == pinned, "a change of linker or driver needs a new version:\n{digests}");
+}
+
+#[test]
+fn only_a_full_name_replaces_a_function_of_the_host() {
+    let library = r#"(module (import "wasi_snapshot_preview1" "proc_exit" (func (param i32))))"#;
+    for (version, export, is_replaced) in [
+        (LinkerVersion::Two, "wasi_snapshot_preview1#proc_exit", true),
+        (LinkerVersion::Two, "proc_exit", false),
+        (LinkerVersion::One, "wasi_snapshot_preview1#proc_exit", false),
+    ] {
+        let driver = format!(r#"(module (func $own (export "{export}") (param i32)) {RUN})"#);
+        let module = link_by(version, library, &driver, None).unwrap();
+        let has_import = module.windows(9).any(|bytes| bytes == b"proc_exit");
+        assert_eq!(has_import, !is_replaced, "{version:?} {export}");
+        let former = link_by(LinkerVersion::One, library, &driver, None).unwrap();
+        assert_eq!(module == former, !is_replaced);
+    }
+}
+
+#[test]
+fn a_target_whose_constructors_are_not_found_is_refused() {
+    let driver = UsualDriver::LibFuzzer.text(LinkerVersion::LATEST);
+    for (fields, is_refused) in [
+        ("", false),
+        (r#"(func (export "_start"))"#, false),
+        (r#"(func (export "_start") (call 2)) (func)"#, true),
+        (r#"(func (export "_start") (call 2)) (func $__wasm_call_ctors)"#, false),
+        (r#"(func (export "_start") (call 2)) (func (export "__wasm_call_ctors"))"#, false),
+        (r#"(func (export "_start") nop) (func $__wasm_call_ctors (param i32))"#, true),
+    ] {
+        let library = format!(
+            r#"(module (func (export "LLVMFuzzerTestOneInput") (param i32 i32) (result i32)
+            (i32.const 0)) {fields})"#
+        );
+        let refusal = link(&library, driver, None).err();
+        assert_eq!(refusal, is_refused.then_some(LibraryError::HiddenConstructors), "{fields}");
+    }
 }
 
 #[test]

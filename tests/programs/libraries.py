@@ -2,11 +2,12 @@
 
 Usage: tests/programs/libraries.py NODE PROGRAMS NPM [more]
 
-PROGRAMS is a folder for builds, and NPM has the packages of `.ci/install`. `more` needs Zig.
+PROGRAMS is a folder for builds, and NPM has the packages of `.ci/install`. `more` needs Zig and Go.
 """
 
 import bz2
 import json
+import os
 import random
 import subprocess
 import sys
@@ -124,6 +125,23 @@ def cargo_fuzz(node: Node) -> None:
         node.expect((b"panicked" in stderr) == is_finding, f"{file}: {stderr!r}")
 
 
+def constructors(node: Node) -> None:
+    target = build_example(PROGRAMS, "registry", "wasm32-wasip1")
+    check(node, target, ["--driver", "libfuzzer"], b"abc", b"")
+    (node.work / "slice").write_text("X")
+    ran = node.run("compare", target, "--driver", "libfuzzer", "slice", "--search=100")
+    node.expect(ran.returncode == 1 and "driver.exit" in ran.stdout, str(ran))
+
+
+def go_plugin(node: Node) -> None:
+    subprocess.run([SOURCES.with_name("fetch.sh"), PROGRAMS], check=True)
+    go, plugin = PROGRAMS / "go/go", node.work / "shout.wasm"
+    env = {"GOROOT": str(go), "GOOS": "wasip1", "GOARCH": "wasm", "GOTOOLCHAIN": "local"}
+    subprocess.run([go / "bin/go", "build", "-o", plugin, SOURCES / "shout.go"], env=os.environ | env, check=True)
+    expected = extism.Plugin(plugin.read_bytes(), wasi=True).call("_start", b"hello, world")
+    check(node, plugin, ["--invoke", "_start"], b"hello, world", expected)
+
+
 def c_target(node: Node) -> None:
     """Each file of a corpus has the native result, with the allocator of wasi-libc and beside it."""
     from built import sources_of
@@ -148,7 +166,7 @@ def c_target(node: Node) -> None:
 
 if __name__ == "__main__":
     require("node", "cwebp")
-    usual = [count_vowels, settings, typst, dprint, webp, xxhash, graphviz, cargo_fuzz]
+    usual = [count_vowels, settings, typst, dprint, webp, xxhash, graphviz, cargo_fuzz, constructors]
     with node_under_test() as tested:
-        for test in [c_target] if sys.argv[4:] == ["more"] else usual:
+        for test in [c_target, go_plugin] if sys.argv[4:] == ["more"] else usual:
             test(tested)

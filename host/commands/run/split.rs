@@ -219,14 +219,12 @@ fn linked_request(
 ) -> anyhow::Result<BatchRequest> {
     let mut request = BatchRequest { with_compiling: false, ..request(args, step, session)? };
     guest::link(&mut request, session)?;
+    guest::check_function(&request, step.driver.invoke.as_deref(), session)?;
     Ok(request)
 }
 
 fn map_request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<BatchRequest> {
     let mut request = linked_request(args, step, session)?;
-    if let Some(function) = &args.call.invoke {
-        guest::check_invocable(&request, function, session)?;
-    }
     // A remote allows no more than its own limit, and built-in workloads have enough.
     let has_own_limit = match &request.guest {
         GuestSource::Stored(digest) => built_in(digest).is_some(),

@@ -200,7 +200,11 @@ pub fn guests(job: &JobArgs, file: &Path, reader: &GuestReader) -> anyhow::Resul
         let name = Path::new(module).file_name();
         let namesakes = modules.iter().filter(|it| Path::new(it).file_name() == name).count();
         let name = name.filter(|_| namesakes == 1 || !job.has_guests_as_paths).unwrap_or(module);
-        Ok(NamedGuest::of_module(name.to_string_lossy(), job.call.admit(module, reader)?.module))
+        let admitted = job.call.admit(module, reader)?;
+        if let Some(function) = &job.call.invoke {
+            guest::check_has_functions(admitted.wasm(), &name.to_string_lossy(), function)?;
+        }
+        Ok(NamedGuest::of_module(name.to_string_lossy(), admitted.module))
     };
     if !modules.is_empty() {
         return modules.iter().map(given).collect();

@@ -17,6 +17,7 @@ mod history;
 mod list;
 mod view;
 mod owners;
+mod function;
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;

@@ -1,5 +1,6 @@
 //! The built-in drivers, and the modules that get one unasked.
 
+use super::version::LinkerVersion;
 use crate::core_module::CoreModule;
 
 const EXTISM_MODULE: &str = "extism:host/env";
@@ -24,10 +25,18 @@ impl UsualDriver {
     }
 
     /// Returns the driver in the text format.
-    pub const fn text(self) -> &'static str {
-        match self {
-            Self::Extism => include_str!("../drivers/extism.wat"),
-            Self::LibFuzzer => include_str!("../drivers/libfuzzer.wat"),
+    pub const fn text(self, version: LinkerVersion) -> &'static str {
+        match (self, version) {
+            (Self::Extism, LinkerVersion::One) => include_str!("../drivers/extism-v1.wat"),
+            (Self::Extism, LinkerVersion::Two) => concat!(
+                "(module\n",
+                include_str!("../drivers/extism-v2/run.wat"),
+                include_str!("../drivers/extism-v2/blocks.wat"),
+                include_str!("../drivers/extism-v2/records.wat"),
+                ")"
+            ),
+            (Self::LibFuzzer, LinkerVersion::One) => include_str!("../drivers/libfuzzer-v1.wat"),
+            (Self::LibFuzzer, LinkerVersion::Two) => include_str!("../drivers/libfuzzer-v2.wat"),
         }
     }
 

@@ -18,6 +18,11 @@ pub enum LibraryError {
     NeedsFunction(String),
     #[error("the driver does not import `invoke` from `library`; omit --invoke")]
     NoInvoke,
+    #[error(
+        "the library runs its constructors only in `_start`; link it with \
+        `--export=__wasm_call_ctors`, which is `-Clink-arg=--export=__wasm_call_ctors` for rustc"
+    )]
+    HiddenConstructors,
     #[error("the library does not export {name}; it has {functions}")]
     NoExport { name: String, functions: String },
     #[error(
@@ -51,8 +56,8 @@ impl LibraryError {
 }
 
 fn listed<'a>(functions: impl Iterator<Item = &'a str>) -> String {
-    // Such as `_initialize`.
-    let mut functions = functions.filter(|name| !name.starts_with('_'));
+    // This hides `_initialize` and the like. A plugin in Go's `main` has only `_start`.
+    let mut functions = functions.filter(|name| *name == "_start" || !name.starts_with('_'));
     let named = Vec::from_iter(functions.by_ref().take(NAMED_MAX).map(quoted)).join(", ");
     match functions.count() {
         0 if named.is_empty() => "no function that fits".to_owned(),

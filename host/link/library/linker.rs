@@ -8,6 +8,7 @@ use wasmparser::{Export, ExternalKind, Import, MemoryType, TypeRef};
 
 use super::error::LibraryError;
 use super::side::{ItemType, LinkSide};
+use super::version::LinkerVersion;
 use crate::error::{Linkage, quoted};
 use crate::instance::{InstanceIndices, UNBOUND};
 use crate::memory::MemoryLayout;
@@ -21,8 +22,9 @@ const OPTIONAL: &str = "optional";
 pub const INVOKE: &str = "invoke";
 
 const INITIALIZE: &str = "_initialize";
+const CONSTRUCTORS: &str = "__wasm_call_ctors";
 /// The first of these that a library exports prepares it.
-const INITIALIZERS: [&str; 2] = [INITIALIZE, "__wasm_call_ctors"];
+const INITIALIZERS: [&str; 2] = [INITIALIZE, CONSTRUCTORS];
 
 /// The memory of a library that has none.
 const ONE_PAGE: MemoryType =
@@ -34,6 +36,7 @@ const NAME_BYTES_MAX: usize = 256;
 type LibraryResult<T> = Result<T, LibraryError>;
 
 pub struct LibraryLinker<'a, 'b> {
+    version: LinkerVersion,
     library: &'b LinkSide<'a>,
     driver: &'b LinkSide<'a>,
     output: LinkedModule<'a>,
@@ -46,6 +49,7 @@ pub struct LibraryLinker<'a, 'b> {
 
 impl<'a, 'b> LibraryLinker<'a, 'b> {
     pub fn link(
+        version: LinkerVersion,
         library: &'b LinkSide<'a>,
         driver: &'b LinkSide<'a>,
         function: Option<&str>,
@@ -53,6 +57,7 @@ impl<'a, 'b> LibraryLinker<'a, 'b> {
         let run = function_of(driver, "run", &[wasmparser::ValType::I32]);
         let run = run.ok_or(LibraryError::NoRun)?;
         let mut linker = Self {
+            version,
             library,
             driver,
             output: LinkedModule::default(),
@@ -61,8 +66,11 @@ impl<'a, 'b> LibraryLinker<'a, 'b> {
             missing: Vec::new(),
         };
         let log = linker.import(("compute", "log", FuncType::new([I32; 2], [])));
-        let mut library_imports = linker.host_imports(library)?;
-        let mut driver_imports = linker.host_imports(driver)?;
+        let is_replaced = |import: &Import<'_>| {
+            version >= LinkerVersion::Two && driver.export(&full_name(import)).is_some()
+        };
+        let mut library_imports = linker.host_imports(library, is_replaced)?;
+        let mut driver_imports = linker.host_imports(driver, |_| false)?;
 
         let mut of_driver = linker.declare(driver, &driver_imports)?;
         for (import, index) in unbound(library, &mut library_imports) {
@@ -107,7 +115,11 @@ impl<'a, 'b> LibraryLinker<'a, 'b> {
     }
 
     /// Imports the functions of the host. All other imports stay unbound.
-    fn host_imports(&mut self, side: &LinkSide<'a>) -> LibraryResult<Vec<u32>> {
+    fn host_imports(
+        &mut self,
+        side: &LinkSide<'a>,
+        is_replaced: impl Fn(&Import<'_>) -> bool,
+    ) -> LibraryResult<Vec<u32>> {
         let mut indices = Vec::new();
         for import in &side.module.imports {
             let is_of_host = matches!(
@@ -115,10 +127,12 @@ impl<'a, 'b> LibraryLinker<'a, 'b> {
                 ("compute" | "wasi_snapshot_preview1", _)
                     | ("env", "emscripten_notify_memory_growth")
             );
-            indices.push(match signature_of(side, import)?.filter(|_| is_of_host) {
-                Some(ty) => self.import((import.module, import.name, ty)),
-                None => UNBOUND,
-            });
+            indices.push(
+                match signature_of(side, import)?.filter(|_| is_of_host && !is_replaced(import)) {
+                    Some(ty) => self.import((import.module, import.name, ty)),
+                    None => UNBOUND,
+                },
+            );
         }
         Ok(indices)
     }
@@ -186,6 +200,11 @@ impl<'a, 'b> LibraryLinker<'a, 'b> {
         let (name, signature) =
             (invoked.unwrap_or(import.name), signature_of(self.driver, import)?);
         let Some(export) = self.library.export(name) else {
+            if self.version >= LinkerVersion::Two
+                && (import.module, import.name) == (LIBRARY, INITIALIZE)
+            {
+                return self.constructors(import, of_library);
+            }
             let optional = signature.filter(|_| import.module == OPTIONAL);
             let no_export = || LibraryError::no_export(name, self.library.functions());
             return optional.map(|ty| self.returning_zeros(&ty, None)).ok_or_else(no_export);
@@ -197,6 +216,30 @@ impl<'a, 'b> LibraryLinker<'a, 'b> {
             Some(ty) if wanted != found => Ok(self.returning_zeros(&ty, Some(index))),
             _ => check_type(self.driver, name, &wanted, &found).map(|()| index),
         }
+    }
+
+    /// Returns the function that stands for `_initialize` in a library without that export. The
+    /// `_start` of a command calls the constructors too, but then also `main` and `exit`.
+    fn constructors(
+        &mut self,
+        import: &Import<'a>,
+        of_library: &InstanceIndices,
+    ) -> LibraryResult<u32> {
+        let plain = ItemType::Function(wasmparser::FuncType::new([], []));
+        check_type(self.driver, INITIALIZE, &self.driver.type_of_import(import), &plain)?;
+        let ty = FuncType::new([], []);
+        let exported = function_of(self.library, CONSTRUCTORS, &[]).map(|export| export.index);
+        let start = function_of(self.library, "_start", &[]);
+        let start = start.filter(|start| !self.library.does_nothing(start.index));
+        let found = match (exported, start) {
+            (Some(exported), _) => Some(exported),
+            (None, Some(_)) => self.library.function_named(CONSTRUCTORS),
+            // Without `_start`, wasm-ld lets each export call the constructors.
+            (None, None) => return Ok(self.returning_zeros(&ty, None)),
+        };
+        let found = found.map(|index| of_library.at(ExternalKind::Func, index));
+        let found = found.filter(|function| *self.output.type_of(*function) == ty);
+        found.ok_or(LibraryError::HiddenConstructors)
     }
 
     /// Adds a function that passes its parameters to `called`, which has no result.

@@ -5,8 +5,8 @@ use std::fmt;
 
 use wasmparser::types::{EntityType, Types};
 use wasmparser::{
-    Export, ExternalKind, FuncType, GlobalType, Import, MemoryType, Parser, TableType, TypeRef,
-    ValType, ValidPayload, Validator,
+    Export, ExternalKind, FuncType, FunctionBody, GlobalType, Import, MemoryType, Operator, Parser,
+    TableType, TypeRef, ValType, ValidPayload, Validator,
 };
 
 use super::error::LibraryError;
@@ -73,6 +73,23 @@ impl<'a> LinkSide<'a> {
         let first = Export { name: "memory", kind: ExternalKind::Memory, index: 0 };
         let named = self.export(first.name).filter(|it| it.kind == first.kind);
         named.or((is_imported || !self.module.memories.is_empty()).then_some(first))
+    }
+
+    /// Returns the index of a defined function, by its name in the name section.
+    pub fn function_named(&self, name: &str) -> Option<u32> {
+        let naming = self.module.function_names.iter().find(|naming| naming.name == name)?;
+        self.body_of(naming.index).map(|_| naming.index)
+    }
+
+    /// Returns whether a function has no instruction but its `end`.
+    pub fn does_nothing(&self, function: u32) -> bool {
+        let operators = self.body_of(function).and_then(|body| body.get_operators_reader().ok());
+        operators.is_some_and(|mut operators| matches!(operators.read(), Ok(Operator::End)))
+    }
+
+    fn body_of(&self, function: u32) -> Option<&FunctionBody<'a>> {
+        let imported = self.types.as_ref().function_count() as usize - self.module.bodies.len();
+        self.module.bodies.get((function as usize).checked_sub(imported)?)
     }
 
     /// Returns the names of the exported functions, in their order.

@@ -83,7 +83,7 @@ fn source_bytes_max() -> u64 {
 /// Tag of the module's bytes in a request. The tag of the frame before it is the [`PrepareGoal`].
 const SOURCE: u8 = 4;
 /// Tags of the two frames of a [`LinkOrder`], which precede the module. An empty driver is none.
-const FUNCTION: u8 = 6;
+const ORDER: u8 = 6;
 const DRIVER: u8 = 7;
 
 pub fn write_request(
@@ -96,9 +96,9 @@ pub fn write_request(
     let values: Vec<u8> =
         LIMITS.iter().flat_map(|limit| limits.of(limit.name).to_le_bytes()).collect();
     frame::write(to, goal as u8, &values)?;
-    if let Some(LinkOrder { driver, function }) = order {
-        frame::write_json(to, FUNCTION, function)?;
-        frame::write(to, DRIVER, driver.as_deref().unwrap_or_default())?;
+    if let Some(order) = order {
+        frame::write_json(to, ORDER, order)?;
+        frame::write(to, DRIVER, order.driver.as_deref().unwrap_or_default())?;
     }
     frame::write(to, SOURCE, bytes)
 }
@@ -125,9 +125,7 @@ pub fn read_request(from: &mut impl Read) -> io::Result<CompileRequest> {
     loop {
         match frame::read(from, |_| Some(source_bytes_max()))? {
             (SOURCE, bytes) => return Ok(CompileRequest { goal, limits, bytes, order }),
-            (FUNCTION, json) => {
-                order.get_or_insert_default().function = serde_json::from_slice(&json)?
-            }
+            (ORDER, json) => order = Some(serde_json::from_slice(&json)?),
             (DRIVER, bytes) => {
                 order.get_or_insert_default().driver = Some(bytes).filter(|it| !it.is_empty());
             }

@@ -148,7 +148,7 @@ async fn run_now(
     let slice = slice.with_names(head.names.clone());
     let must_succeed =
         head.must_succeed || matches!(format, ResponseFormat::Image | ResponseFormat::Audio);
-    let (job, options) = head.with_body(args, assets);
+    let (job, options) = head.with_body(args, assets)?;
     check_tree(&job.settings)?;
     let request = RunRequest { job, slice, options };
     let runner = &service.runner;
@@ -260,7 +260,7 @@ async fn enqueue(
     let Upload { slice: staged, args, assets, memory: _memory } =
         upload::receive(service, &tenant, memory, request, staged).await?;
     let names = head.names.clone();
-    let (job, options) = head.with_body(args, assets);
+    let (job, options) = head.with_body(args, assets)?;
     check_tree(&job.settings)?;
     let job = SliceJob { job, options, names };
     let id = service.pools.on_disk(&tenant, move || staged.finish(job)).await??;

@@ -246,7 +246,8 @@ fn import_hint(module: &str, name: &str) -> &'static str {
             "the module is built for JavaScript: build without JavaScriptKit"
         }
         (module, _) if module.starts_with(EXTISM) => {
-            "the module is a plugin for Extism, and needs the driver for that"
+            "the module is a plugin for Extism; `run` and `module upload` link it with \
+            `--invoke FUNCTION`, and its `main` is the function `_start`"
         }
         (module, _) if module == ABI_MODULE => "the compute ABI has no function of this name",
         _ => "import only functions of the compute ABI and of WASI preview 1",

@@ -249,6 +249,8 @@ fn packs_and_proofs_of_b6c19bde_are_verified() {
         "packs/plugin.zip",
         "results/plain/upper.wasm.proof --module results/upper.wasm --dir results/project::.",
         "results/shouted/quiet.txt.proof results/quiet.txt --module results/plugin.wat",
+        "results/shouted/quiet.txt.proof results/quiet.txt --module results/plugin.wat \
+        --driver extism --invoke shout",
     ] {
         let verdict = printed(&here, &format!("verify {line}"));
         assert!(verdict.starts_with("agree"), "{line}: {verdict}");

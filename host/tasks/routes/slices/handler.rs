@@ -58,7 +58,7 @@ pub async fn call(
 
     let warning = head.warning.clone();
     let slice = Slice::from_bytes(slice).with_names(head.names.clone());
-    let (job, options) = head.with_body(Vec::new(), Vec::new());
+    let (job, options) = head.with_body(Vec::new(), Vec::new())?;
     let mut request = RunRequest { job, slice, options };
     block_in_place(|| service.handlers.apply(&owners, &mut request, service.now_ms()))
         .map_err(|error| of_settings(&error))?;

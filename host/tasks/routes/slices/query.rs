@@ -14,8 +14,10 @@ use compute_jobs::job::{
     Allowance, COPIED_BYTES_MAX, FILE_NAME_BYTES_MAX, JobSpec, LimitsChoice, PolicyChoice, Reuse,
     RunNames, RunOptions, RunSettings, SliceId, USER_NAMES, Workload, WorldChoice,
 };
+use compute_jobs::modules::Modules;
 use compute_proof::world_of;
 use compute_runner::policy_warning::PolicyWarning;
+use compute_sandbox::library::OtherFunction;
 use compute_sandbox::{Priority, WorldSettings};
 use serde::Deserialize;
 use tokio::task::block_in_place;
@@ -102,6 +104,7 @@ pub struct RequestHead {
     pub must_succeed: bool,
     /// Limits of a run of the module, unless the request sets lower ones.
     allowance: Allowance,
+    modules: Arc<Modules>,
 }
 
 impl SliceQuery {
@@ -142,7 +145,8 @@ impl SliceQuery {
         let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
         let job = JobSpec { workload, settings };
         let must_succeed = guest.fail == Some(true);
-        Ok(RequestHead { job, options, names, warning, args, must_succeed, allowance })
+        let modules = runner.modules().clone();
+        Ok(RequestHead { job, options, names, warning, args, must_succeed, allowance, modules })
     }
 }
 
@@ -214,9 +218,13 @@ impl RequestHead {
 
     /// Adds the arguments and assets of the body. A guest reads its arguments one after another,
     /// separated by a zero byte.
-    pub fn with_body(self, args: Vec<Vec<u8>>, assets: Vec<FormAsset>) -> (JobSpec, RunOptions) {
+    pub fn with_body(
+        self,
+        args: Vec<Vec<u8>>,
+        assets: Vec<FormAsset>,
+    ) -> Result<(JobSpec, RunOptions), HttpProblem> {
         let asset_names = self.asset_names().filter(|_| assets.len() > 1);
-        let Self { mut job, options, args: mut all_args, .. } = self;
+        let Self { mut job, options, args: mut all_args, modules, .. } = self;
         all_args.extend(args);
         if let Some(asset_names) = asset_names {
             // The search is free of charge, so it reads only the beginning of very long assets.
@@ -232,6 +240,20 @@ impl RequestHead {
         }
         let assets = assets.into_iter().map(|asset| asset.content).collect();
         (job.settings.args, job.settings.assets) = (all_args.join(&0).into(), assets);
-        (job.completed(), options)
+        check_function(&job, &modules)?;
+        Ok((job.completed(), options))
     }
+}
+
+/// Refuses a job that names another function than its library was stored with. The first argument
+/// of a process is its own name.
+fn check_function(job: &JobSpec, modules: &Modules) -> Result<(), HttpProblem> {
+    let RunSettings { args, world, .. } = &job.settings;
+    let Ok(stored) = modules.store() else { return Ok(()) };
+    if args.is_empty() || world.is_process() {
+        return Ok(());
+    }
+    let own = stored.linked_function(&job.workload.digest())?.unwrap_or_default();
+    let checked = OtherFunction::check(&own, args);
+    checked.map_err(|error| HttpProblem::new(422, "other_function", error.to_string()))
 }
