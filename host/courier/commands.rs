@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
+use compute_folders::InboxComparison;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 use tokio::task::block_in_place;
 
@@ -233,8 +234,13 @@ async fn check(
     let check = {
         let is_cancelled = is_cancelled.clone();
         move || {
-            let mut report = courier.store.check(|| is_cancelled.load(Ordering::Relaxed))?;
-            courier.store.check_inbox(courier.inbox_path(), &mut report).map(|()| report)
+            let is_cancelled = || is_cancelled.load(Ordering::Relaxed);
+            let mut report = courier.store.check(is_cancelled)?;
+            let (inbox, comparison) = (courier.inbox_path(), InboxComparison::Content);
+            courier
+                .store
+                .check_inbox(inbox, comparison, &is_cancelled, &mut report)
+                .map(|()| report)
         }
     };
     tokio::select! {

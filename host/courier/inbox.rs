@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use compute_folders::staging::StagingArea;
-use compute_folders::{ExtractResult, FolderReport, IncrementSpan};
+use compute_folders::{ExtractResult, FolderReport, InboxComparison, IncrementSpan};
 use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
@@ -127,7 +127,12 @@ impl Courier {
     /// drive may only be mounted late.
     fn log_losses(&self) -> Result<(), CourierStoreError> {
         let mut report = FsckReport::default();
-        self.store.check_inbox(self.inbox_path(), &mut report)?;
+        self.store.check_inbox(
+            self.inbox_path(),
+            InboxComparison::Metadata,
+            &|| false,
+            &mut report,
+        )?;
         report.problems.iter().for_each(warn);
         Ok(())
     }

@@ -43,6 +43,8 @@ pub struct FolderRecords {
     pub without_inbox: Vec<IncrementSpan>,
     /// The increments that have arrived since the last merge. `None` if that is not known.
     pub arrived: Option<BTreeSet<u64>>,
+    /// The increments whose last merge has lacked a part of a database.
+    pub unpaired: BTreeSet<u64>,
     /// The stored increments that are not known to be complete.
     incomplete: BTreeSet<u64>,
     /// The report without these.
@@ -115,6 +117,7 @@ impl HeldFolder<'_> {
         *self.records = FolderRecords {
             revision: Some(store.revision()),
             in_inbox: store.inbox_folder(&self.folder)?,
+            unpaired: std::mem::take(&mut self.records.unpaired),
             ..FolderRecords::default()
         };
         self.records.history.use_inbox(inbox);
@@ -284,8 +287,10 @@ impl HeldFolder<'_> {
     /// Returns the report about the folder, and whether a complete increment waits for the inbox.
     pub fn report(&mut self) -> Result<(FolderReport, bool), CourierStoreError> {
         self.check()?;
-        let FolderRecords { increments, incomplete, waiting, .. } = &*self.records;
+        let FolderRecords { increments, incomplete, waiting, unpaired, .. } = &*self.records;
         let mut report = self.records.report.clone();
+        // A sender of 0.7.0 lists an unchanged database again only with all other files.
+        report.add_fork(unpaired.iter().rfind(|id| waiting.contains_key(id)).map_or(0, |id| *id));
         for StoredIncrement { span, state, .. } in incomplete.iter().map(|id| &increments[id]) {
             let lacks = if let IncrementState::Lacks(id) = state { *id } else { span.last };
             report.add_incomplete(*span, lacks);

@@ -57,7 +57,7 @@ pub(crate) use self::conflicts::InboxConflicts;
 pub(crate) use self::folders::{ReceivedFolder, StoredIncrement};
 pub(crate) use self::keys::DestinationTag;
 pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
-pub(crate) use self::mark::{InboxDoubt, InboxFolder, InboxMark};
+pub(crate) use self::mark::{FoundMark, InboxDoubt, InboxFolder, InboxMark, MarkOrigin, list_of};
 pub(crate) use self::notices::DeliveryNotice;
 pub(crate) use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
 pub(crate) use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};

@@ -157,7 +157,7 @@ impl IncrementPacker<'_> {
         Ok(file.appended.get(&chunk.key).map(|offset| file.extents.appended(*offset, chunk.bytes)))
     }
 
-    fn has_all(&self, extents: &[ContentExtent]) -> bool {
+    pub(crate) fn has_all(&self, extents: &[ContentExtent]) -> bool {
         extents.iter().all(|extent| self.destination.has_content(extent.increment))
     }
 }

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsString;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File, Metadata, OpenOptions};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -17,6 +17,7 @@ use std::sync::Arc;
 
 use crate::attributes::{FileAttributes, PrivateAccess};
 use crate::base::private_file;
+use crate::databases::database_of;
 use crate::digest::Digest;
 use crate::file_tree::PinnedDirectory;
 use crate::manifest::ContentExtent;
@@ -60,17 +61,45 @@ impl InboxCopies {
         self.found = FoundFiles::default();
     }
 
-    /// Returns whether a file is at its place with its length and its time, or else anywhere.
-    pub(crate) fn has(&mut self, file: &CopiedFile) -> bool {
-        let metadata = self.open(&self.place_of(file)).and_then(|found| found.metadata());
-        let is_unchanged = metadata.is_ok_and(|found| {
+    /// Returns whether a file is at its place with its length and its time.
+    pub(crate) fn looks_unchanged(&self, file: &CopiedFile) -> bool {
+        self.metadata_of(&file.path).is_some_and(|found| {
             found.len() == file.bytes && FileAttributes::of(&found).modified_ns == file.modified_ns
-        });
-        is_unchanged || self.is_in_place(file) || self.search(file)
+        })
+    }
+
+    /// Returns whether a file is anywhere with its digest.
+    pub(crate) fn has(&mut self, file: &CopiedFile) -> bool {
+        self.is_in_place(file) || self.search(file)
+    }
+
+    /// Returns whether a file is at its place with at least these bytes, or else anywhere.
+    pub(crate) fn has_length(&mut self, path: &Path, digest: Digest, bytes: u64) -> bool {
+        let (path, extents) = (path.to_owned(), Vec::new());
+        self.metadata_of(&path).is_some_and(|found| found.len() >= bytes)
+            || self.search(&CopiedFile { path, digest, bytes, modified_ns: None, extents })
+    }
+
+    /// Returns whether a file has no copy, and its place has one that no edit explains.
+    pub(crate) fn is_damaged(
+        &mut self,
+        file: &CopiedFile,
+        is_sent: impl Fn(Digest) -> bool,
+    ) -> bool {
+        let Some(found) = self.metadata_of(&file.path) else { return false };
+        // SQLite empties its journals.
+        let is_emptied = found.len() == 0 && database_of(&file.path).is_none();
+        (is_emptied || FileAttributes::of(&found).modified_ns == file.modified_ns)
+            && !self.digest_at(self.place_of(&file.path)).is_some_and(is_sent)
+            && !self.search(file)
+    }
+
+    fn metadata_of(&self, path: &Path) -> Option<Metadata> {
+        self.open(&self.place_of(path)).and_then(|found| found.metadata()).ok()
     }
 
     pub(crate) fn is_in_place(&mut self, file: &CopiedFile) -> bool {
-        self.digest_at(self.place_of(file)) == Some(file.digest)
+        self.digest_at(self.place_of(&file.path)) == Some(file.digest)
     }
 
     /// Looks for a file among all of its length, and first among those of its name.
@@ -127,8 +156,8 @@ impl InboxCopies {
         Some(bytes)
     }
 
-    fn place_of(&self, file: &CopiedFile) -> PathBuf {
-        Path::new(&self.peer).join(&self.folder).join(&file.path)
+    fn place_of(&self, path: &Path) -> PathBuf {
+        Path::new(&self.peer).join(&self.folder).join(path)
     }
 
     fn directory_of_parts(&self, id: u64) -> PathBuf {

@@ -41,6 +41,16 @@ impl ExtractError {
         }
     }
 
+    /// Returns an error of the same kind and text, for another entry with the same cause.
+    pub(crate) fn duplicate(&self) -> Self {
+        let kind = match self {
+            Self::Archive(_) => Self::Archive,
+            Self::Disk(_) => Self::Disk,
+            Self::Quota(_) => Self::Quota,
+        };
+        kind(anyhow::anyhow!("{self:#}"))
+    }
+
     /// Names a place in an archive. Where space runs out differs between attempts, and is omitted.
     pub fn at(self, place: String) -> Self {
         if matches!(self, Self::Quota(_)) { self } else { self.context(place) }

@@ -1,6 +1,10 @@
 //! `FolderHistory`: the increments of one folder from one peer. An entry can refer to no other
 //! content. That of a pruned increment is read from the inbox.
 
+mod decided;
+mod comparison;
+mod databases;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -8,6 +12,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::comparison::{InboxComparison, MissingFiles};
+pub use self::databases::{DatabaseVersion, IncrementEntry};
+pub use self::decided::DecidedPaths;
 use crate::blocks::{BLOCK_BYTES, BlockReader, malformed};
 use crate::copies::InboxCopies;
 use crate::digest::{Digest, Hasher};
@@ -57,14 +64,6 @@ pub enum IncrementState {
 #[derive(Debug, thiserror::Error)]
 #[error("it needs an increment that has not arrived, or was removed")]
 struct LackingContent(u64);
-
-/// The pruned files that the inbox lacks.
-#[derive(Default)]
-pub struct MissingFiles {
-    pub paths: BTreeSet<PathBuf>,
-    /// The increments whose content was in these files.
-    pub increments: BTreeSet<u64>,
-}
 
 impl FolderHistory {
     /// Takes the id and the file of each increment.
@@ -246,30 +245,6 @@ impl FolderHistory {
         inbox.read(&range, bytes_max)
     }
 
-    /// Compares the inbox with the files that should be there in place of pruned increments.
-    pub fn missing_files(&mut self) -> MissingFiles {
-        let is_expected = |id: &u64| self.pruned[id] == IncrementContent::InInbox;
-        let expected: BTreeSet<u64> = self.pruned.keys().copied().filter(is_expected).collect();
-        let mut missing = MissingFiles::default();
-        if expected.is_empty() {
-            return missing;
-        }
-        self.build_index();
-        let Some(index) = &self.index else { return missing };
-        for file in index.copies() {
-            let sources = file.extents.iter().map(|(extent, _)| extent.increment);
-            let mut sources = sources.filter(|id| expected.contains(id)).peekable();
-            if sources.peek().is_some() && !self.inbox.as_mut().is_some_and(|it| it.has(file)) {
-                missing.increments.extend(sources);
-                missing.paths.insert(file.path.clone());
-            }
-        }
-        if index.is_partial {
-            missing.increments = expected;
-        }
-        missing
-    }
-
     /// Returns whether the receiver has written the file that the increment `id` finds at `path`.
     pub(crate) fn is_of_receiver(&mut self, path: &Path, found: Option<Digest>, id: u64) -> bool {
         self.build_index();
@@ -284,6 +259,11 @@ impl FolderHistory {
                 index.add(entry, true, |id| self.pruned.contains_key(&id));
             }
         }
+        self.forget_files();
+    }
+
+    /// Forgets where the inbox has which files, because a merge has changed that.
+    pub(crate) fn forget_files(&mut self) {
         if let Some(inbox) = &mut self.inbox {
             inbox.forget_files();
         }

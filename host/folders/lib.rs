@@ -13,7 +13,7 @@ pub mod attributes;
 pub mod rules;
 pub mod stamp;
 mod error;
-mod databases;
+pub mod databases;
 mod span;
 mod report;
 mod blocks;
@@ -41,7 +41,9 @@ use compute_base::{self as base, digest, storage};
 pub use self::catalog::FolderCatalog;
 pub use self::copies::{InboxCopies, KEPT, VERSIONS};
 pub use self::error::{ExtractError, ExtractResult};
-pub use self::history::{FolderHistory, IncrementContent, IncrementState, MissingFiles};
+pub use self::history::{
+    FolderHistory, InboxComparison, IncrementContent, IncrementState, MissingFiles,
+};
 pub use self::late::WaitingEntries;
 pub use self::manifest::{IncrementManifest, link_digest};
 pub use self::merge::{FolderMerge, MergeSite, digest_at};

@@ -158,6 +158,10 @@ impl FolderEntry {
         self.extents.iter().map(|extent| extent.increment)
     }
 
+    pub(crate) fn former_digest(&self) -> Option<Digest> {
+        self.former.as_ref().map(|former| former.digest)
+    }
+
     fn target(&self) -> &[u8] {
         if let Some(FolderItem::Link { target }) = self.item() { target } else { &[] }
     }

@@ -1,7 +1,10 @@
 //! `FolderMerge`: applies entries to a folder that its owner may change too. No link is followed,
 //! and nothing is destroyed that the history cannot restore.
 
-use std::collections::{HashMap, HashSet};
+mod kept;
+mod databases;
+
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{self, OpenOptions, Permissions};
 use std::io::{self, ErrorKind};
@@ -12,16 +15,16 @@ use std::rc::Rc;
 
 use anyhow::anyhow;
 
+use self::databases::{DatabaseEntries, StagedUnit};
+use self::kept::KeptFile;
 use crate::attributes::{PrivateAccess, create_file};
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
-use crate::base::text::printable;
-use crate::databases::{database_of, is_database, is_in_use, journals_of};
 use crate::digest::Digest;
 use crate::error::{ExtractError, ExtractResult};
-use crate::file_tree::{PinnedDirectory, SHARED, begins_with, rename_new, walk_named};
+use crate::file_tree::{PinnedDirectory, SHARED, begins_with, rename_new};
 use crate::history::FolderHistory;
-use crate::manifest::{EntryChange, FolderEntry, FolderItem, FormerVersion, link_digest};
+use crate::manifest::{EntryChange, FolderEntry, FolderItem, link_digest};
 use crate::rules::{check_replaceable, is_of_node};
 use crate::staging::StagingArea;
 use crate::stamp::WriteStamp;
@@ -55,6 +58,11 @@ pub struct FolderMerge<'a> {
     /// Set if the history will keep its former versions, so that the folder need not.
     pub trusts_history: bool,
     pub access: PrivateAccess,
+    /// Set if a database waits for files that only a new listing brings. Has the pruned increments
+    /// whose content the inbox then lacks.
+    pub unpaired: Option<BTreeSet<u64>>,
+    /// True if the folder gets a former state, in which each file stands for itself.
+    pub(crate) is_restoring: bool,
     /// The increment whose entries are applied.
     id: u64,
     restorable: HashSet<Digest>,
@@ -64,16 +72,23 @@ pub struct FolderMerge<'a> {
     site: &'a mut dyn MergeSite,
     nodes: NodeFiles,
     kept: Option<Rc<PinnedDirectory>>,
-    /// The deleted files that were kept, although they were as their sender had them.
-    deleted: Vec<KeptFile>,
+    /// The kept files that can go when the merge is on disk.
+    needless: Vec<KeptFile>,
     /// The directory of the last entry. This and all other paths begin with `name`.
     last: Option<(PathBuf, Rc<PinnedDirectory>)>,
 }
 
-struct KeptFile {
-    directory: Rc<PinnedDirectory>,
-    path: PathBuf,
-    digest: Digest,
+/// The directories in which new files are created.
+struct Stages<'a> {
+    area: StagingArea<'a>,
+    /// By the directory that the files move to.
+    known: HashMap<PathBuf, PathBuf>,
+}
+
+enum StagedChange {
+    /// The new file of one entry.
+    Entry(PathBuf),
+    Unit(Box<StagedUnit>),
 }
 
 impl<'a> FolderMerge<'a> {
@@ -90,6 +105,8 @@ impl<'a> FolderMerge<'a> {
             history,
             trusts_history: false,
             access: PrivateAccess::Owner,
+            unpaired: None,
+            is_restoring: false,
             id: 0,
             restorable: HashSet::new(),
             above,
@@ -98,7 +115,7 @@ impl<'a> FolderMerge<'a> {
             site,
             nodes,
             kept: None,
-            deleted: Vec::new(),
+            needless: Vec::new(),
             last: None,
         }
     }
@@ -110,28 +127,27 @@ impl<'a> FolderMerge<'a> {
         entries: &[(&FolderEntry, EntryPlace)],
     ) -> io::Result<Vec<ExtractResult<()>>> {
         self.id = id;
-        let mut area = StagingArea::new(self.staging)?;
-        let mut stages = HashMap::new();
-        let mut staged = Vec::new();
-        let mut successors = Vec::new();
+        let stages = &mut Stages { area: StagingArea::new(self.staging)?, known: HashMap::new() };
+        let mut databases = DatabaseEntries::new(entries);
+        // Each change has the indexes of its entries.
+        let mut changes = Vec::new();
         for (index, (entry, place)) in entries.iter().enumerate() {
-            let new = self.stage_for(entry, &mut area, &mut stages).and_then(|stage| {
-                let new = stage.join(index.to_string());
-                if *place == EntryPlace::Folder {
-                    self.check_journals(entry.path())?;
-                }
-                if *place != EntryPlace::Nowhere {
-                    self.stage(entry, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
-                }
-                Ok(new)
-            });
-            successors.extend((new.is_ok() && *place == EntryPlace::Folder).then_some(*entry));
-            staged.push(new);
+            if self.is_restoring || !self.collect(&mut databases, index) {
+                changes.push((vec![index], self.stage_entry(entry, *place, index, stages)));
+            }
         }
-        if staged.iter().all(Result::is_err) {
-            return Ok(staged.into_iter().map(|new| new.map(drop)).collect());
+        changes.extend(self.stage_units(databases, stages));
+        changes.sort_by_key(|(indexes, _)| indexes[0]);
+        let mut successors = Vec::new();
+        for (indexes, change) in &changes {
+            match (change, entries[indexes[0]]) {
+                (Ok(StagedChange::Unit(unit)), _) => successors.extend(unit.entries()),
+                (Ok(StagedChange::Entry(_)), (entry, EntryPlace::Folder)) => successors.push(entry),
+                _ => {}
+            }
         }
-        if self.trusts_history {
+        let is_staged = changes.iter().any(|(_, change)| change.is_ok());
+        if self.trusts_history && is_staged {
             let mut parts = PartWriter {
                 temporary: self.staging.join("part"),
                 access: self.access,
@@ -139,45 +155,51 @@ impl<'a> FolderMerge<'a> {
             };
             self.restorable = self.history.preserve_versions(&successors, &mut parts);
         }
-        rustix::fs::syncfs(&self.staging.0)?;
-        let mut results = Vec::new();
-        for ((entry, place), new) in entries.iter().zip(staged) {
-            results.push(new.and_then(|new| {
-                self.place(entry, *place, &new).inspect_err(|_| drop(fs::remove_file(&new)))
-            }));
+        let staging = self.staging;
+        let flush = || if is_staged { rustix::fs::syncfs(&staging.0) } else { Ok(()) };
+        flush()?;
+        let mut results = Vec::from_iter(entries.iter().map(|_| Ok(())));
+        for (indexes, change) in changes {
+            let (entry, place) = entries[indexes[0]];
+            let placed = change.and_then(|change| match change {
+                StagedChange::Unit(unit) => self.place_unit(&unit),
+                StagedChange::Entry(new) => {
+                    self.place(entry, place, &new).inspect_err(|_| drop(fs::remove_file(&new)))
+                }
+            });
+            let Err(error) = placed else { continue };
+            for index in &indexes[1..] {
+                results[*index] = Err(error.duplicate());
+            }
+            results[indexes[0]] = Err(error);
         }
-        rustix::fs::syncfs(&self.staging.0)?;
+        flush()?;
         let written = entries.iter().zip(&results).filter_map(|((entry, place), result)| {
             entry.item()?.file_digest().filter(|_| result.is_ok() && *place == EntryPlace::Folder)
         });
-        self.remove_renamed(&written.collect());
+        self.remove_needless(&written.collect());
         Ok(results)
     }
 
-    /// Removes the kept copies of files that are now on disk under another name. Until then, each
-    /// was the only copy of pruned content. `prune` removes a copy that stays.
-    fn remove_renamed(&mut self, written: &HashSet<Digest>) {
-        for KeptFile { directory, path, digest } in std::mem::take(&mut self.deleted) {
-            let remove = |path: &Path, remove: fn(PathBuf) -> io::Result<()>| {
-                let (parent, name) = split(path);
-                directory.open(parent).and_then(|parent| remove(parent.join(name))).is_ok()
-            };
-            if self.trusts_history && written.contains(&digest) && remove(&path, fs::remove_file) {
-                path.ancestors().skip(1).all(|above| remove(above, fs::remove_dir));
-            }
+    fn stage_entry(
+        &mut self,
+        entry: &FolderEntry,
+        place: EntryPlace,
+        index: usize,
+        stages: &mut Stages<'_>,
+    ) -> ExtractResult<StagedChange> {
+        let new = self.stage_for(entry.path(), stages)?.join(index.to_string());
+        if place != EntryPlace::Nowhere {
+            self.stage(entry, &new).inspect_err(|_| drop(fs::remove_file(&new)))?;
         }
+        Ok(StagedChange::Entry(new))
     }
 
-    /// Returns the directory in which to create the file of an entry. `stages` has the known ones.
-    fn stage_for(
-        &self,
-        entry: &FolderEntry,
-        area: &mut StagingArea<'_>,
-        stages: &mut HashMap<PathBuf, PathBuf>,
-    ) -> ExtractResult<PathBuf> {
-        let path = self.name.join(entry.path());
+    /// Returns the directory in which to create the file of the entry at `path`.
+    fn stage_for(&self, path: &Path, stages: &mut Stages<'_>) -> ExtractResult<PathBuf> {
+        let path = self.name.join(path);
         let (parent, _) = split(&path);
-        if let Some(stage) = stages.get(parent) {
+        if let Some(stage) = stages.known.get(parent) {
             return Ok(stage.clone());
         }
         // The directories that the merge creates inherit from the last one that exists.
@@ -186,28 +208,9 @@ impl<'a> FolderMerge<'a> {
             let Ok(below) = place.open(name) else { break };
             place = below;
         }
-        let stage = area.like(&place)?.join("");
-        stages.insert(parent.to_owned(), stage.clone());
+        let stage = stages.area.like(&place)?.join("");
+        stages.known.insert(parent.to_owned(), stage.clone());
         Ok(stage)
-    }
-
-    /// Refuses a database, or one of its journals, while a journal has changes of the receiver.
-    /// SQLite would apply them to the peer's version, and so corrupt it.
-    fn check_journals(&mut self, path: &Path) -> ExtractResult<()> {
-        let database = database_of(path).unwrap_or(path);
-        let folder = self.above.join(self.name);
-        for journal in journals_of(database) {
-            let found = folder.join(&journal);
-            if is_in_use(&found)
-                && is_database(&folder.join(database))
-                && self.history.is_of_receiver(&journal, digest_at(&found), self.id)
-            {
-                let journal = printable(&journal.to_string_lossy());
-                let remedy = "end the program that uses the database, or open and close it once";
-                return Err(anyhow!("`{journal}` has changes that were made here; {remedy}").into());
-            }
-        }
-        Ok(())
     }
 
     fn stage(&mut self, entry: &FolderEntry, new: &Path) -> ExtractResult<()> {
@@ -273,7 +276,7 @@ impl<'a> FolderMerge<'a> {
                 return Ok(fs::rename(new, old)?);
             }
             if !metadata.is_dir() {
-                self.displace(old, path, found, entry.former.as_ref())?;
+                self.displace(old, path, found, entry.former_digest())?;
             } else if fs::remove_dir(old).is_err() {
                 self.displace_directory(old, path)?;
             }
@@ -302,12 +305,12 @@ impl<'a> FolderMerge<'a> {
         if self.is_restorable(entry, new, old, found) {
             return Ok(fs::remove_file(old)?);
         }
-        self.displace(old, path, found, entry.former.as_ref())?;
-        if let Some(digest) = found
+        self.displace(old, path, found, entry.former_digest())?;
+        if found.is_some()
+            && found == entry.former_digest()
             && let Some(directory) = self.kept.clone()
-            && entry.former.as_ref().is_some_and(|former| former.digest == digest)
         {
-            self.deleted.push(KeptFile { directory, path: path.to_owned(), digest });
+            self.needless.push(KeptFile { directory, path: path.to_owned(), renamed: found });
         }
         Ok(())
     }
@@ -357,64 +360,6 @@ impl<'a> FolderMerge<'a> {
             }
         }
         Ok(self.last.insert((reached, Rc::new(directory))).1.clone())
-    }
-
-    /// Keeps a file or link. That is a conflict unless the peer has sent the digest `found`.
-    fn displace(
-        &mut self,
-        old: &Path,
-        path: &Path,
-        found: Option<Digest>,
-        former: Option<&FormerVersion>,
-    ) -> ExtractResult<()> {
-        self.keep(old, path)?;
-        let below = path.strip_prefix(self.name).unwrap_or(path);
-        let is_former = former.is_some_and(|former| Some(former.digest) == found);
-        if !is_former && self.history.is_of_receiver(below, found, self.id) {
-            self.site.note_conflict(path);
-        }
-        Ok(())
-    }
-
-    /// Keeps a directory. Each file in it that the peer has not sent is a conflict.
-    fn displace_directory(&mut self, old: &Path, path: &Path) -> ExtractResult<()> {
-        let below = path.strip_prefix(self.name).unwrap_or(path);
-        let mut edited = Vec::new();
-        walk_named(old, below, &mut |found, name, metadata| {
-            if !metadata.is_dir() && self.history.is_of_receiver(name, digest_at(found), self.id) {
-                edited.push(self.name.join(name));
-            }
-            Ok(())
-        })?;
-        self.keep(old, path)?;
-        edited.iter().for_each(|path| self.site.note_conflict(path));
-        Ok(())
-    }
-
-    /// Moves `from` to `path` in the directory of kept files.
-    fn keep(&mut self, from: &Path, path: &Path) -> ExtractResult<()> {
-        let kept = match &mut self.kept {
-            Some(kept) => kept,
-            none => none.insert(Rc::new(self.site.create_kept()?)),
-        };
-        let (parent, name) = split(path);
-        let mut directory = kept.open("")?;
-        for name in parent {
-            if if_exists(directory.open(name))?.is_none() {
-                self.site.reserve(0).map_err(ExtractError::Quota)?;
-                directory.create(name, self.access.mode())?;
-            }
-            directory = directory.open(name)?;
-        }
-        let to = directory.join(name);
-        // A directory can follow the edited files that were deleted from it.
-        if to.symlink_metadata().is_ok() {
-            self.kept = None;
-            return self.keep(from, path);
-        }
-        rename_new(from, &to).map_err(|error| {
-            ExtractError::from(error).context("cannot keep what has its name".into())
-        })
     }
 }
 

@@ -137,7 +137,11 @@ impl MergedFiles {
     /// Until the first scan has ended, the file may also be of a folder that was sent whole.
     pub fn is_of_receiver(&self, path: &Path, found: Option<Digest>, id: u64) -> bool {
         self.first_scan.is_some_and(|first| first < id)
-            && found.is_none_or(|digest| !self.versions.contains(&version_id(path, digest)))
+            && found.is_none_or(|digest| !self.has_version(path, digest))
+    }
+
+    pub fn has_version(&self, path: &Path, digest: Digest) -> bool {
+        self.versions.contains(&version_id(path, digest))
     }
 }
 

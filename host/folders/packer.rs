@@ -25,7 +25,8 @@ const BYTES_MAX: u64 = 64 << 20;
 /// Room for the head of the manifest and that of a seal. Offsets and tags need 1/1024 of the rest.
 const FRAME_BYTES: usize = 1 << 10;
 
-/// The receiver writes the files of an increment before it replies. Only one file may exceed this.
+/// The receiver writes the files of an increment before it replies. Only one file or database may
+/// exceed this.
 const EXPANDED_BYTES_MAX: u64 = 256 << 20;
 
 /// Takes a finished increment, and returns when it is on disk.
@@ -50,6 +51,7 @@ struct OpenIncrement {
     entries: Vec<u8>,
     count: usize,
     expanded_bytes: u64,
+    expanded_bytes_max: u64,
 }
 
 /// Marks an error that concerns one entry. The scan goes on with the others.
@@ -120,21 +122,36 @@ impl<'a> IncrementPacker<'a> {
 
     /// Adds an entry, and returns the id of its increment.
     pub(crate) fn list(&mut self, entry: &FolderEntry) -> anyhow::Result<u64> {
-        let (bytes, open) = (encoded(entry), &self.open);
+        let bytes = encoded(entry);
         if bytes.len() > self.entry_bytes_max() {
             let reason = "it has too many parts; raise `courier.bundle_bytes_max` in config.toml";
             return Err(unsent(anyhow::Error::msg(reason)));
         }
-        if bytes.len() > self.room().min(self.entry_bytes_max() - open.entries.len())
-            || open.count == ENTRIES_MAX
-            || (open.count > 0 && open.expanded_bytes + entry.bytes() > EXPANDED_BYTES_MAX)
-        {
-            self.close(false)?;
-        }
+        self.make_room(1, bytes.len(), entry.bytes())?;
         self.open.entries.extend(bytes);
         self.open.count += 1;
         self.open.expanded_bytes += entry.bytes();
         Ok(self.open.span.last)
+    }
+
+    /// Lets the next `count` entries be in one increment, if any has room for their `bytes`.
+    pub(crate) fn make_room(
+        &mut self,
+        count: usize,
+        bytes: usize,
+        expanded_bytes: u64,
+    ) -> anyhow::Result<()> {
+        let open = &self.open;
+        let is_full = bytes > self.room().min(self.entry_bytes_max() - open.entries.len())
+            || open.count + count > ENTRIES_MAX
+            || (open.count > 0 && open.expanded_bytes + expanded_bytes > open.expanded_bytes_max);
+        if is_full && bytes <= self.entry_bytes_max() {
+            self.close(false)?;
+        }
+        if count > 1 {
+            self.open.expanded_bytes_max = self.open.expanded_bytes_max.max(expanded_bytes);
+        }
+        Ok(())
     }
 
     pub(crate) fn entry_bytes_max(&self) -> usize {
@@ -177,7 +194,14 @@ impl OpenIncrement {
         let content = private_file::temporary_in(temporary, "increment-")
             .and_then(|file| BlockWriter::new(file.into_file()))
             .with_context(|| cannot_write(temporary))?;
-        Ok(Self { span, content, entries: Vec::new(), count: 0, expanded_bytes: 0 })
+        Ok(Self {
+            span,
+            content,
+            entries: Vec::new(),
+            count: 0,
+            expanded_bytes: 0,
+            expanded_bytes_max: EXPANDED_BYTES_MAX,
+        })
     }
 }
 

@@ -1,9 +1,9 @@
 //! Writes a folder as its sender had it at one increment.
 
-use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::manifest::{FolderEntry, FolderSum, IncrementManifest};
+use crate::history::DecidedPaths;
+use crate::manifest::{FolderSum, IncrementManifest};
 use crate::merge::{EntryPlace, FolderMerge};
 
 /// Writes the folder as of `newest` into an empty one. Returns whether the stored increments have
@@ -13,6 +13,7 @@ pub fn restore(
     newest: &IncrementManifest,
     mut on_failure: impl FnMut(&Path, anyhow::Error) -> anyhow::Result<()>,
 ) -> anyhow::Result<bool> {
+    merge.is_restoring = true;
     let (mut decided, mut sum) = (DecidedPaths::default(), FolderSum::default());
     let mut next = Some(newest.head.span.last);
     while let Some((&id, _)) = next.and_then(|id| merge.history.files.range(..=id).next_back()) {
@@ -32,21 +33,4 @@ pub fn restore(
         next = head.span.first.min(id).checked_sub(1).filter(|_| !head.span.is_first());
     }
     Ok(false)
-}
-
-/// The paths that later entries have listed, and whether each is a directory.
-#[derive(Default)]
-struct DecidedPaths(HashMap<PathBuf, bool>);
-
-impl DecidedPaths {
-    /// Returns false if a later entry has overruled this one.
-    fn add(&mut self, entry: &FolderEntry) -> bool {
-        let path = entry.path();
-        let is_overruled =
-            self.0.contains_key(path) || path.ancestors().any(|it| self.0.get(it) == Some(&false));
-        if !is_overruled {
-            self.0.insert(path.to_owned(), entry.is_directory());
-        }
-        !is_overruled
-    }
 }

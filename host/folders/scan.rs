@@ -2,6 +2,7 @@
 
 mod drives;
 mod files;
+mod databases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -58,6 +59,8 @@ struct ScannedPath<'a> {
     path: &'a Path,
     record: Option<&'a PathRecord>,
     within: &'a ScannedDirectory,
+    /// True if it is to be listed even if the destination has it.
+    is_due: bool,
 }
 
 #[derive(Default)]
@@ -74,7 +77,7 @@ struct ScannedDirectory {
 impl ScannedDirectory {
     fn at<'a>(&'a self, path: &'a Path) -> ScannedPath<'a> {
         let record = self.records.get(path.file_name().unwrap_or_default());
-        ScannedPath { path, record, within: self }
+        ScannedPath { path, record, within: self, is_due: false }
     }
 }
 
@@ -151,7 +154,8 @@ impl FolderScan<'_> {
 
     /// Returns the record of a path, if the destination has or gets that version.
     fn delivered<'r>(&self, at: ScannedPath<'r>) -> Option<&'r PathRecord> {
-        at.record.filter(|it| it.removal.is_none() && !self.packer.destination.doubts(&it.needs))
+        let record = at.record.filter(|it| it.removal.is_none() && !at.is_due);
+        record.filter(|it| !self.packer.destination.doubts(&it.needs))
     }
 
     /// Lists a directory or a link, unless the destination has it.
@@ -194,6 +198,13 @@ impl FolderScan<'_> {
         record.item.file_digest().is_some() && !self.packer.destination.delivers(&record.needs)
     }
 
+    /// Returns whether the destination has or gets this removal of an item.
+    fn knows_of(&self, record: &PathRecord, change: &EntryChange) -> bool {
+        let removal = record.removal.as_ref();
+        removal
+            .is_some_and(|(known, id)| known == change && !self.packer.destination.doubts(&[*id]))
+    }
+
     /// Lists the removal of an item and all below it, unless the destination knows of it.
     fn remove(&mut self, path: &Path, record: &PathRecord, deletes: bool) -> anyhow::Result<()> {
         let is_directory = matches!(record.item, FolderItem::Directory { .. });
@@ -205,9 +216,7 @@ impl FolderScan<'_> {
         if change == EntryChange::Gone && self.is_lost(record) {
             (self.on_note)(path, ScanNote::Lost);
             needs.clear();
-        } else if let Some((known, id)) = &record.removal
-            && (*known == change && !self.packer.destination.doubts(&[*id]))
-        {
+        } else if self.knows_of(record, &change) {
             return Ok(());
         }
         let id = self.packer.list(&FolderEntry {

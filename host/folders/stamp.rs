@@ -22,16 +22,11 @@ pub const GROWTH_PAUSE: Duration = Duration::from_millis(50);
 const FINE_TICK: Duration = Duration::from_millis(20);
 const COARSE_TICK: Duration = Duration::from_secs(2);
 
-const WITHOUT_STAMPS: [FsWord; 6] = [
-    // FAT, exFAT, and FUSE, which may be either. They have no ctime and no lasting inodes.
-    0x4d44,
-    0x2011_bab0,
-    0x6573_5546,
-    // tmpfs, ramfs and hugetlbfs write no page back, so a memory map stays writable unnoticed.
-    0x0102_1994,
-    0x8584_58f6,
-    0x9584_58f6,
-];
+/// FAT, exFAT, and FUSE, which may be either. They have no ctime and no lasting inodes.
+const WITHOUT_INODES: [FsWord; 3] = [0x4d44, 0x2011_bab0, 0x6573_5546];
+
+/// tmpfs, ramfs and hugetlbfs write no page back, so a memory map stays writable unnoticed.
+const WITHOUT_WRITEBACK: [FsWord; 3] = [0x0102_1994, 0x8584_58f6, 0x9584_58f6];
 
 /// Files of one scan that are synced alone. For more, one sync of their file system is faster.
 pub(crate) const SINGLE_SYNCS_MAX: usize = 16;
@@ -119,5 +114,12 @@ impl StampTaker {
 
 /// Returns whether equal stamps mean equal content in this directory, also after a new mount.
 pub(crate) fn keeps_stamps(directory: &Path) -> bool {
-    rustix::fs::statfs(directory).is_ok_and(|it| !WITHOUT_STAMPS.contains(&it.f_type))
+    rustix::fs::statfs(directory).is_ok_and(|it| {
+        !WITHOUT_INODES.contains(&it.f_type) && !WITHOUT_WRITEBACK.contains(&it.f_type)
+    })
+}
+
+/// Returns whether a file keeps the number of its inode, also after a new mount.
+pub fn keeps_inode(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|it| !WITHOUT_INODES.contains(&it.f_type))
 }

@@ -1,5 +1,7 @@
 //! Tests of the format. The courier's model test has the protocol.
 
+mod databases;
+
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, symlink};
@@ -211,7 +213,8 @@ fn a_file_is_a_copy_only_if_a_merge_has_read_its_entry() {
         pruned.use_inbox(Some(InboxCopies::new(inbox, "peer", "field")));
         let expected = if is_guess { IncrementState::Lacks(ID) } else { IncrementState::Complete };
         assert_eq!(pruned.check(ID).unwrap(), expected, "{place}");
-        assert!(pruned.missing_files().paths.is_empty(), "{place}");
+        let missing = pruned.missing_files(InboxComparison::Content, &|| false);
+        assert!(missing.paths.is_empty(), "{place}");
     }
 }
 

@@ -128,9 +128,18 @@ impl FolderPublisher<'_> {
         merge.trusts_history = self.no_pruning.is_some();
         merge.access = courier.settings.private_files;
         let error = waiting.merge(&mut merge).map(|failures| summary_of(name, failures));
+        let unpaired = merge.unpaired.take();
         site.reservation.commit();
         place.remove_unused(&site.kept);
 
+        records.unpaired.remove(&id);
+        if let Some(mut gone) = unpaired {
+            records.unpaired.insert(id);
+            gone.retain(|id| records.history.holds(*id));
+            if !gone.is_empty() {
+                courier.store.mark_removed(&held.folder, gone)?;
+            }
+        }
         if let Some(conflicts) = site.conflicts {
             let receipt = &records.increments[&id].receipt;
             courier.store.add_conflicts(&held.folder.carrier, receipt, conflicts)?;

@@ -1,6 +1,6 @@
 //! `MarkedInbox`: the inbox, after a comparison of its mark with the store's.
 //!
-//! 1. If the marks differ, each folder of increments is put in doubt.
+//! 1. If the marks differ, or the inbox's is a copy, each folder of increments is put in doubt.
 //! 2. Both get a new mark.
 //! 3. At its next use, such a folder is compared with the files in the inbox.
 //! 4. After a loss, its report lets the sender list all files again, with the content that is gone.
@@ -10,21 +10,20 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use compute_folders::{InboxCopies, IncrementManifest};
+use compute_folders::{InboxComparison, InboxCopies, IncrementManifest};
 use parking_lot::Mutex;
 
 use super::directory::InboxDirectory;
 use crate::Courier;
 use crate::base::random::random_bytes;
-use crate::base::text::{printable, short_list};
 use crate::increments::HeldFolder;
 use crate::key::KeyName;
 use crate::storage::warn;
-use crate::store::{CourierStoreError, InboxDoubt, InboxFolder, InboxMark, ReceivedFolder};
+use crate::store::{
+    CourierStoreError, FoundMark, InboxDoubt, InboxFolder, InboxMark, MarkOrigin, ReceivedFolder,
+    list_of,
+};
 use crate::wire::{BundleName, CourierFileId};
-
-/// Lost files that the log names.
-const NAMED_MAX: usize = 20;
 
 /// The place of an inbox.
 pub struct InboxLocation {
@@ -95,19 +94,22 @@ impl<'a> MarkedInbox<'a> {
     ) -> anyhow::Result<()> {
         let store = &self.courier.store;
         let root = &self.directory.root;
-        let found = recorded.read(root).with_context(|| self.cannot_mark())?;
+        let FoundMark { counter: found, origin } =
+            recorded.read(root).with_context(|| self.cannot_mark())?;
         let mut mark = recorded.clone();
         mark.set_path(&std::path::absolute(&self.location.path)?);
         mark.counter = mark.counter.saturating_add(step);
-        if found != recorded.counter {
+        if found != recorded.counter || origin == MarkOrigin::Copy {
             mark.counter = found.max(recorded.counter).saturating_add(1);
             for (folder, _) in store.inbox_folders()? {
                 store.update_inbox_folder(&folder, |record| {
                     let Some(InboxFolder { doubt, merged_at, .. }) = record else { return };
-                    let kind = if found > recorded.counter {
-                        InboxDoubt::Adopted
-                    } else if (1..*merged_at).contains(&found) {
+                    let kind = if (1..*merged_at).contains(&found) {
                         InboxDoubt::Outdated
+                    } else if origin == MarkOrigin::Copy {
+                        InboxDoubt::Copied
+                    } else if found > recorded.counter {
+                        InboxDoubt::Adopted
                     } else {
                         InboxDoubt::Lost
                     };
@@ -122,7 +124,7 @@ impl<'a> MarkedInbox<'a> {
                 ));
             }
         }
-        if mark.counter != recorded.counter {
+        if mark.counter != recorded.counter || origin == MarkOrigin::Unproven {
             mark.write(root).with_context(|| self.cannot_mark())?;
         }
         if mark != recorded {
@@ -159,16 +161,30 @@ impl<'a> MarkedInbox<'a> {
         record: &InboxFolder,
     ) -> Result<(), CourierStoreError> {
         let store = &self.courier.store;
-        let missing = held.records.history.missing_files();
-        let is_lost = !matches!(doubt, InboxDoubt::Adopted(_)) && !missing.increments.is_empty();
+        let is_adopted = matches!(doubt, InboxDoubt::Adopted(_));
+        let comparison =
+            if is_adopted { InboxComparison::Metadata } else { InboxComparison::Content };
+        let missing = held.records.history.missing_files(comparison, &|| false);
+        let is_lost = !is_adopted && !missing.increments.is_empty();
         let files = if is_lost { missing.paths.len() as u64 } else { 0 };
+        let is_partial = !is_lost
+            && matches!(doubt, InboxDoubt::Copied(_))
+            && held.records.history.lacks_stored_file();
         if is_lost {
-            let first =
-                missing.paths.iter().take(NAMED_MAX).map(|it| format!("`{}`", it.display()));
-            let names = printable(&short_list(first, missing.paths.len()));
-            warn(format_args!("{}: {names}", record.loss(&self.location.path, files)));
+            warn(format_args!(
+                "{}: {}",
+                record.loss(&self.location.path, files),
+                list_of(&missing)
+            ));
+        } else if is_partial {
+            let InboxFolder { peer, name, .. } = record;
+            warn(format_args!(
+                "the inbox `{}` is a copy that lacks files of `{peer}/{name}`; the next `node \
+                courier send --incremental` on `{peer}` restores them",
+                self.location.path.display()
+            ));
         }
-        if is_lost || matches!(doubt, InboxDoubt::Outdated(_)) {
+        if is_lost || is_partial || matches!(doubt, InboxDoubt::Outdated(_)) {
             let newest = held.records.increments.last_key_value().map_or(0, |(id, _)| *id);
             store.update_inbox_folder(&held.folder, |record| {
                 let Some(record) = record else { return };

@@ -1,12 +1,15 @@
 //! The part of `prune` in the inbox: it finds the copies of files, and removes old files of `.kept`
 //! and `.versions`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use compute_folders::databases::{
+    DATABASE, SHARED_INDEX, database_of, files_of, is_database, is_in_use,
+};
 use compute_folders::{KEPT, VERSIONS, digest_at};
 
 use super::Pruning;
@@ -54,11 +57,14 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         let mut files = 0;
         let mut bytes = 0;
         let mut has_only_copies = false;
+        let mut decided = HashMap::new();
         walk_named(directory, Path::new(""), &mut |path, name, metadata| {
             if metadata.is_dir() {
                 return Ok(());
             }
-            if !force && self.stays(name, digest_at(path), peer).map_err(io::Error::other)? {
+            if !force
+                && self.file_stays(path, name, peer, &mut decided).map_err(io::Error::other)?
+            {
                 has_only_copies = true;
                 self.totals.only_copy_bytes += metadata.len();
                 return Ok(());
@@ -74,18 +80,63 @@ impl<F: FnMut(CourierEvent)> Pruning<'_, F> {
         Ok(())
     }
 
+    /// A database and its companions stay together. `decided` has the result for each of them that
+    /// is yet to be visited.
+    fn file_stays(
+        &mut self,
+        path: &Path,
+        name: &Path,
+        peer: &Peer,
+        decided: &mut HashMap<PathBuf, bool>,
+    ) -> anyhow::Result<bool> {
+        if let Some(stays) = decided.remove(name) {
+            return Ok(stays);
+        }
+        let owner = database_of(path).zip(database_of(name)).map(|(path, name)| (path.0, name.0));
+        let mut candidates = owner.into_iter().chain([(path, name)]);
+        let Some((database, of_database)) = candidates.find(|(path, _)| is_database(path)) else {
+            return self.stays(name, digest_at(path), peer);
+        };
+        let mut stays = is_in_use(database);
+        let mut others = Vec::new();
+        for (slot, (path, other)) in
+            files_of(database).iter().zip(files_of(of_database)).enumerate()
+        {
+            let Ok(found) = path.symlink_metadata() else { continue };
+            if slot != SHARED_INDEX && found.len() > 0 {
+                let digest = digest_at(path);
+                stays |= self.stays(&other, digest, peer)?;
+                // A copy of a journal is useless without this database.
+                stays |= slot != DATABASE && !self.is_unwanted_version(&other, digest, peer)?;
+            }
+            others.extend((other != name).then_some(other));
+        }
+        decided.extend(others.into_iter().map(|other| (other, stays)));
+        Ok(stays)
+    }
+
     /// Returns whether a kept file is an only copy, and then counts it among the copies. A former
     /// version is kept whole if its successor has arrived out of order, for example.
     fn stays(&mut self, name: &Path, digest: Option<Digest>, peer: &Peer) -> anyhow::Result<bool> {
-        let Some(digest) = digest else { return Ok(true) };
+        Ok(!self.is_unwanted_version(name, digest, peer)?
+            && digest.is_none_or(|digest| self.copies.insert(digest)))
+    }
+
+    /// Returns whether `--versions` removes a kept file.
+    fn is_unwanted_version(
+        &mut self,
+        name: &Path,
+        digest: Option<Digest>,
+        peer: &Peer,
+    ) -> anyhow::Result<bool> {
         let mut names = name.iter();
-        if self.arguments.versions
-            && let Some(folder) = names.next().and_then(|name| folder_named(name, peer))
-            && self.retention(folder)?.is_former_version(names.as_path(), digest)
-        {
-            return Ok(false);
+        let folder = names.next().and_then(|name| folder_named(name, peer));
+        match folder.zip(digest) {
+            Some((folder, digest)) if self.arguments.versions => {
+                Ok(self.retention(folder)?.is_former_version(names.as_path(), digest))
+            }
+            _ => Ok(false),
         }
-        Ok(self.copies.insert(digest))
     }
 
     /// Removes the parts of former versions by the rule that would remove their increment.

@@ -13,6 +13,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
 use axum::routing::post;
+use compute_folders::InboxComparison;
 use compute_interface::client::{SOCKET, bind_socket};
 use compute_interface::event_stream::{self, FollowingFile, LongOperation as _};
 use compute_interface::in_turns::read_ahead;
@@ -105,7 +106,12 @@ impl ClosedCourier {
 
     fn fsck(&self) -> anyhow::Result<FsckReport> {
         let (store, mut report) = CourierStore::open_checked(&directory_in(&self.state))?;
-        store.check_inbox((self.inbox)().as_deref(), &mut report)?;
+        store.check_inbox(
+            (self.inbox)().as_deref(),
+            InboxComparison::Content,
+            &|| false,
+            &mut report,
+        )?;
         Ok(report)
     }
 

@@ -227,6 +227,9 @@ fn the_records_of_the_inbox_keep_their_bytes() {
         line("conflicts", &InboxConflicts { count: 2, first: "a".into() }),
     ];
     compare("inbox-v1", &written.concat());
+    let doubts =
+        [line("outdated", &InboxDoubt::Outdated(7)), line("copied", &InboxDoubt::Copied(7))];
+    compare("inbox-v2", &doubts.concat());
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use compute_folders::InboxComparison;
+
 use super::archive::Archive;
 use super::bundles::{BundleFiles, Health};
 use super::mark::{inbox_losses, relies_on_inbox};
@@ -33,7 +35,13 @@ impl CourierStore {
                     problems.extend(problem_of(&received, bundle)?);
                 }
             }
-            problems.extend(inbox_losses(database, directory, inbox)?);
+            problems.extend(inbox_losses(
+                database,
+                directory,
+                inbox,
+                InboxComparison::Content,
+                &|| false,
+            )?);
             Ok(problems)
         })?
     }

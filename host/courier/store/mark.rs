@@ -2,23 +2,27 @@
 //!
 //! The store and the inbox have the same *mark*: an id, and a counter that grows with each merge
 //! and each `prune`. So files that the owner has removed leave the mark as it is, and an empty,
-//! replaced or older inbox has no mark or a lower counter.
+//! replaced or older inbox has no mark or a lower counter. A copy of the inbox may have the right
+//! counter and lack files, so the mark's `file` also tells whether it is the original.
+
+mod file;
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::io;
 use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use compute_folders::{FolderHistory, InboxCopies, IncrementContent};
+use compute_folders::{
+    FolderHistory, InboxComparison, InboxCopies, IncrementContent, MissingFiles,
+};
 use serde::{Deserialize, Serialize};
 
+pub use self::file::{FoundMark, MarkOrigin};
 use super::check::FsckReport;
 use super::folders::{ReceivedFolder, StoredIncrement, increments_in};
 use super::records::Received;
 use super::{CourierStore, CourierStoreError, decode, keys, read};
-use crate::base::private_file;
+use crate::base::text::{printable, short_list};
 use crate::file_tree::PinnedDirectory;
 use crate::key::{KeyName, PublicKey};
 use crate::storage::{Database, if_exists};
@@ -26,8 +30,8 @@ use crate::storage::{Database, if_exists};
 /// Limit on the recorded path of the inbox, which must fit a record.
 const PATH_BYTES_MAX: usize = 3 << 10;
 
-/// More than a counter and its padding have.
-const MARK_BYTES_MAX: u64 = 512;
+/// Lost or damaged files that a message names.
+const NAMED_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InboxMark {
@@ -54,15 +58,19 @@ pub struct InboxFolder {
     pub lost_files: u64,
 }
 
-/// A mark that was not as expected, with the counter that has replaced it. The worst comes last.
+/// A mark that was not as expected, with the counter that has replaced it. The worst has the
+/// highest number, and the order of the variants is that of the stored format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[repr(u8)]
 pub enum InboxDoubt {
     /// The inbox is newer than the store's records. What it lacks was removed on purpose.
-    Adopted(u64),
+    Adopted(u64) = 0,
     /// The pruned content that the inbox lacks is lost.
-    Lost(u64),
+    Lost(u64) = 1,
     /// The inbox is also a copy from before the folder's last merge.
-    Outdated(u64),
+    Outdated(u64) = 3,
+    /// The inbox is a copy, which may have broken off. All that it lacks is lost.
+    Copied(u64) = 2,
 }
 
 impl InboxMark {
@@ -78,27 +86,6 @@ impl InboxMark {
         self.path = path.as_os_str().as_bytes().to_vec();
         self.path.truncate(PATH_BYTES_MAX);
     }
-
-    /// Returns the counter that an inbox has, or 0.
-    pub fn read(&self, inbox: &PinnedDirectory) -> io::Result<u64> {
-        let bytes = if_exists(private_file::read_shared(&self.file_in(inbox), MARK_BYTES_MAX))?;
-        let text = String::from_utf8(bytes.unwrap_or_default()).unwrap_or_default();
-        Ok(text.trim().parse().unwrap_or(0))
-    }
-
-    pub fn write(&self, inbox: &PinnedDirectory) -> io::Result<()> {
-        let path = self.file_in(inbox);
-        // rsync skips a file that has the same length and second, so the length changes too.
-        let padding = " ".repeat((self.counter % 256) as usize);
-        private_file::replace(&path, format!("{}{padding}\n", self.counter).as_bytes())?;
-        // Another user may back the inbox up. FAT has no modes.
-        let _ = std::fs::set_permissions(path, PermissionsExt::from_mode(0o644));
-        Ok(())
-    }
-
-    fn file_in(&self, inbox: &PinnedDirectory) -> PathBuf {
-        inbox.join(format!(".mark-{:016x}", self.id))
-    }
 }
 
 impl InboxFolder {
@@ -110,12 +97,30 @@ impl InboxFolder {
     pub fn loss(&self, inbox: &Path, files: u64) -> String {
         let Self { peer, name, .. } = self;
         format!(
-            "the inbox `{}` is empty, replaced or older, and has lost {} of `{peer}/{name}` after \
-            a prune; `node courier send --incremental` on `{peer}` restores those that it has",
+            "the inbox `{}` is empty, replaced, older or copied in part, and has lost {} of \
+            `{peer}/{name}` after a prune; `node courier send --incremental` on `{peer}` restores \
+            those that it has",
             inbox.display(),
             compute_interface::figures::counted(files, "file")
         )
     }
+
+    fn damage(&self, inbox: &Path, files: &MissingFiles) -> String {
+        let Self { peer, name, .. } = self;
+        format!(
+            "the inbox `{}` has pruned files of `{peer}/{name}` that are empty or damaged: {}; \
+            `node courier send --incremental --again` on `{peer}` restores those that it has, or \
+            delete them",
+            inbox.display(),
+            list_of(files)
+        )
+    }
+}
+
+/// Names the first of these files.
+pub fn list_of(files: &MissingFiles) -> String {
+    let first = files.paths.iter().take(NAMED_MAX).map(|it| format!("`{}`", it.display()));
+    printable(&short_list(first, files.paths.len()))
 }
 
 impl CourierStore {
@@ -224,9 +229,12 @@ impl CourierStore {
     pub(crate) fn check_inbox(
         &self,
         inbox: Option<&Path>,
+        comparison: InboxComparison,
+        is_cancelled: &dyn Fn() -> bool,
         report: &mut FsckReport,
     ) -> Result<(), CourierStoreError> {
-        for loss in inbox_losses(&self.database, &self.directory, inbox)? {
+        for loss in inbox_losses(&self.database, &self.directory, inbox, comparison, is_cancelled)?
+        {
             report.problem(loss);
         }
         Ok(())
@@ -257,42 +265,53 @@ pub(super) fn relies_on_inbox(database: &Database) -> Result<bool, CourierStoreE
     Ok(database.any_but(&[keys::PRUNED_WHOLE], &[])?)
 }
 
-/// Returns the losses that no increment has repaired, and those that the next start will find.
+/// Returns the losses that no increment has repaired, and those that the next start will find. A
+/// comparison of the content also finds damage.
 pub(super) fn inbox_losses(
     database: &Database,
     directory: &Path,
     inbox: Option<&Path>,
+    comparison: InboxComparison,
+    is_cancelled: &dyn Fn() -> bool,
 ) -> Result<Vec<String>, CourierStoreError> {
     let Some(mark) = read::<InboxMark>(database, keys::INBOX_MARK)? else { return Ok(Vec::new()) };
     // `serve --inbox` overrides the config, and the config may have changed since the last start.
-    let paths = [Some(mark.path()), inbox];
+    let paths = [Some(mark.path()), inbox.filter(|inbox| !is_same_place(inbox, mark.path()))];
     let open = |path: &Path| std::fs::File::open(path).map(PinnedDirectory);
     let is_marked = |path: &Path| match if_exists(open(path).and_then(|it| mark.read(&it))) {
-        Ok(counter) => counter.unwrap_or(0) >= mark.counter,
+        Ok(Some(found)) => found.counter >= mark.counter && found.origin != MarkOrigin::Copy,
+        Ok(None) => mark.counter == 0,
         // An inbox that this user cannot read is not lost.
         Err(_) => true,
     };
-    let has_mark = paths.into_iter().flatten().any(is_marked);
+    let marked = paths.into_iter().flatten().find(|path| is_marked(path));
     let mut losses = Vec::new();
     for (folder, record) in inbox_folders_in(database)? {
         let increments = increments_in(database, &folder)?;
-        let count_missing = |is_removed: fn(IncrementContent) -> bool| {
+        let missing_at = |path: &Path, comparison, is_removed: fn(IncrementContent) -> bool| {
             let mut history = history_of(directory, &increments, is_removed);
-            let missing_at = |path: &Path| {
-                let copies = |it| InboxCopies::new(it, record.peer.as_str(), &record.name);
-                history.use_inbox(open(path).ok().map(copies));
-                history.missing_files().paths.len() as u64
-            };
-            paths.into_iter().flatten().map(missing_at).min().unwrap_or(0)
+            let copies = |it| InboxCopies::new(it, record.peer.as_str(), &record.name);
+            history.use_inbox(open(path).ok().map(copies));
+            history.missing_files(comparison, is_cancelled)
         };
+        let count_missing = |is_removed: fn(IncrementContent) -> bool| {
+            let count = |path| missing_at(path, comparison, is_removed).paths.len() as u64;
+            paths.into_iter().flatten().map(count).min().unwrap_or(0)
+        };
+        let is_removed: fn(IncrementContent) -> bool = |it| it == IncrementContent::Removed;
         let mut lost = 0;
         let is_repaired = increments.last().is_some_and(|(it, _)| it.span.last > record.lost_up_to);
         if !is_repaired && record.lost_files > 0 {
             // The files may be back, with a drive that was not mounted.
             lost += record.lost_files.min(count_missing(|_| false));
         }
-        if !has_mark || record.doubt >= Some(InboxDoubt::Lost(0)) {
-            lost += count_missing(|content| content == IncrementContent::Removed);
+        match marked.filter(|_| record.doubt < Some(InboxDoubt::Lost(0))) {
+            None => lost += count_missing(is_removed),
+            Some(path) if comparison == InboxComparison::Content => {
+                let damaged = missing_at(path, InboxComparison::Damage, is_removed);
+                losses.extend((!damaged.paths.is_empty()).then(|| record.damage(path, &damaged)));
+            }
+            Some(_) => {}
         }
         if lost > 0 {
             let remedy = "`node courier prune --force` gives them up";
@@ -300,6 +319,10 @@ pub(super) fn inbox_losses(
         }
     }
     Ok(losses)
+}
+
+fn is_same_place(one: &Path, other: &Path) -> bool {
+    one.canonicalize().is_ok_and(|one| other.canonicalize().is_ok_and(|other| one == other))
 }
 
 fn history_of(

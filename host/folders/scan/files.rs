@@ -1,15 +1,14 @@
-//! The scan of regular files. An SQLite database and its journals count as one: SQLite would apply
-//! a journal of another day to the copy, and so undo or corrupt it.
+//! The scan of regular files.
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::{FolderScan, ScanNote, ScannedPath};
 use crate::attributes::FileAttributes;
 use crate::base::private_file;
 use crate::catalog::{ContentRecord, PathRecord, SentContent};
-use crate::databases::{database_of, is_database, journals_of};
+use crate::databases::is_database;
 use crate::digest::Digest;
 use crate::manifest::{FolderItem, bytes_of};
 use crate::packer::{UnsentEntry, unsent};
@@ -18,49 +17,34 @@ use crate::storage::if_exists;
 use crate::survey::{FormerFile, PrefixReader};
 
 /// A file whose content is packed, and which is not listed yet.
-struct FileReading {
-    digest: Digest,
+pub(super) struct FileReading {
+    pub digest: Digest,
     attributes: FileAttributes,
     stamp: Option<WriteStamp>,
     /// `None` if the destination has this version.
-    content: Option<ContentRecord>,
-    continues: bool,
+    pub content: Option<ContentRecord>,
+    pub continues: bool,
     has_grown: bool,
 }
 
 impl FolderScan<'_> {
-    pub(super) fn is_journal(&self, path: &Path) -> bool {
-        let is_sent = |it: &Path| is_database(&self.root.join(it)) && !(self.excludes)(it, false);
-        database_of(path).is_some_and(is_sent) && !(self.excludes)(path, false)
-    }
-
     fn open(&self, path: &Path) -> io::Result<File> {
         private_file::open(&self.root.join(path), OpenOptions::new().read(true))
     }
 
     pub(super) fn file(&mut self, at: ScannedPath<'_>, metadata: &Metadata) -> anyhow::Result<()> {
-        let journals = journals_of(at.path);
-        let is_known =
-            |it: &PathBuf| it.file_name().is_some_and(|it| at.within.journals.contains(it));
-        let has_journals = journals.iter().any(is_known);
+        let has_journals = at.has_journals();
         if !has_journals && self.unchanged(at, WriteStamp::of(metadata)).is_some() {
             return Ok(());
         }
-        let mut group = vec![at];
         if has_journals || is_database(&self.root.join(at.path)) {
-            let included = journals.iter().filter(|it| !(self.excludes)(it, false));
-            group.extend(included.map(|journal| at.within.at(journal)));
+            return self.database(at);
         }
-        for (reading, member) in self.read_with_retries(&group)?.into_iter().zip(group) {
-            let is_journal = member.path != at.path;
-            match (reading, member.record) {
-                (Some(it), _) => self
-                    .record(member, FileReading { continues: it.continues || is_journal, ..it })?,
-                (None, Some(record)) => self.remove(member.path, record, is_journal)?,
-                (None, None) => {}
-            }
+        match (self.read_with_retries(|scan| scan.read(at))?, at.record) {
+            (Some(reading), _) => self.record(at, reading),
+            (None, Some(record)) => self.remove(at.path, record, false),
+            (None, None) => Ok(()),
         }
-        Ok(())
     }
 
     /// Returns the digest of a delivered file that need not be read.
@@ -68,14 +52,14 @@ impl FolderScan<'_> {
         self.delivered(at).filter(|record| record.stamp == Some(stamp.stored()))?.item.file_digest()
     }
 
-    fn read_with_retries(
+    pub(super) fn read_with_retries<T>(
         &mut self,
-        group: &[ScannedPath<'_>],
-    ) -> anyhow::Result<Vec<Option<FileReading>>> {
+        read: impl Fn(&mut Self) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
         let (start, mut pauses) = (self.packer.position(), RETRY_PAUSES.into_iter());
         loop {
-            let error = match self.read_group(group) {
-                Ok(readings) => return Ok(readings),
+            let error = match read(self) {
+                Ok(reading) => return Ok(reading),
                 Err(error) => error,
             };
             self.packer.rewind(start)?;
@@ -87,20 +71,8 @@ impl FolderScan<'_> {
         }
     }
 
-    /// A database may not even grow until its journals are read.
-    fn read_group(
-        &mut self,
-        group: &[ScannedPath<'_>],
-    ) -> anyhow::Result<Vec<Option<FileReading>>> {
-        let database = (group.len() > 1).then(|| self.root.join(group[0].path));
-        let stamp = || Some(WriteStamp::of(&database.as_ref()?.symlink_metadata().ok()?));
-        let before = stamp();
-        let readings = group.iter().map(|at| self.read(*at)).collect::<Result<_, _>>()?;
-        if stamp() == before { Ok(readings) } else { Err(unsent(ChangedWhileRead)) }
-    }
-
     /// Returns `None` if the file does not exist.
-    fn read(&mut self, at: ScannedPath<'_>) -> anyhow::Result<Option<FileReading>> {
+    pub(super) fn read(&mut self, at: ScannedPath<'_>) -> anyhow::Result<Option<FileReading>> {
         let Some(file) = if_exists(self.open(at.path)).map_err(unsent)? else { return Ok(None) };
         let metadata = self.nodes.check(&file).and_then(|()| file.metadata()).map_err(unsent)?;
         let (opened, attributes) = (WriteStamp::of(&metadata), FileAttributes::of(&metadata));
@@ -140,7 +112,11 @@ impl FolderScan<'_> {
         Ok(Some(FileReading { content, continues, has_grown, ..delivered(digest) }))
     }
 
-    fn record(&mut self, at: ScannedPath<'_>, reading: FileReading) -> anyhow::Result<()> {
+    pub(super) fn record(
+        &mut self,
+        at: ScannedPath<'_>,
+        reading: FileReading,
+    ) -> anyhow::Result<()> {
         let FileReading { digest, attributes, stamp, content, continues, has_grown } = reading;
         if has_grown {
             (self.on_note)(at.path, ScanNote::Grown);

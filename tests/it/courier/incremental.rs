@@ -4,6 +4,7 @@ mod pruning;
 mod lost_inbox;
 mod groups;
 mod sending;
+mod databases;
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -235,57 +236,6 @@ fn a_file_appears_when_the_receiver_has_removed_its_obstacle() {
     fs::remove_file(&obstacle).unwrap();
     wait_until("a retry", || obstacle.exists());
     pair.is_equal("field", COPY);
-}
-
-#[test]
-fn a_database_travels_only_with_its_journal() {
-    let pair = FolderPair::new("");
-    let write = |day: u8| pair.write("db", format!("SQLite format 3\0{day}"));
-    write(1);
-    ["db-wal", "trip", "trip-journal"].iter().for_each(|name| pair.write(name, "text"));
-    pair.deliver("");
-    write(2);
-    ["db-wal", "trip-journal"].iter().for_each(|name| pair.rename(&format!("field/{name}"), name));
-    symlink("trip", pair.alice.here.path("field/db-journal")).unwrap();
-    assert_eq!(pair.alice.run("send field --incremental").code, 1);
-    pair.alice.succeeds("flush");
-    assert!(pair.bob.text_at(&format!("{COPY}/db")).ends_with('1'));
-    assert_eq!(pair.bob.names_at(COPY), ["db", "db-wal", "trip", "trip-journal"]);
-    pair.rename("field/db-journal", "link");
-    pair.deliver("");
-    assert_eq!(pair.bob.names_at(COPY), ["db", "trip", "trip-journal"]);
-}
-
-#[test]
-fn a_database_waits_while_the_receiver_writes_its_journal() {
-    for journal in ["db-wal", "db-journal"] {
-        let pair = FolderPair::new("");
-        let there = |name: &str| format!("{COPY}/{name}");
-        let write = |day: u8| {
-            pair.write("db", format!("SQLite format 3\0{day}"));
-            pair.write(journal, format!("the pages of the sender, day {day}"));
-        };
-        for day in [1, 2] {
-            write(day);
-            pair.deliver("");
-        }
-        pair.bob.here.file(there(journal), "the pages of the receiver");
-        write(3);
-        pair.write("other", "3");
-        pair.alice.succeeds("send field --incremental");
-        pair.alice.run("flush");
-        let ends = ["db", journal, "other"].map(|it| pair.bob.text_at(&there(it)).pop().unwrap());
-        assert_eq!(ends, ['2', 'r', '3']);
-        assert!(pair.bob.run("list --received").stdout.contains("changes that were made here"));
-
-        // The receiver's program ends.
-        pair.bob.here.file(there("db"), "SQLite format 3\0mine");
-        pair.bob.here.file(there(journal), [0; 32]);
-        pair.write("other", "4");
-        pair.deliver("");
-        pair.is_equal("field", COPY);
-        assert!(pair.bob.kept_texts("field/db").iter().any(|text| text.ends_with("mine")));
-    }
 }
 
 #[test]

@@ -54,6 +54,58 @@ fn a_lost_inbox_is_reported_and_the_next_send_repairs_it() {
     }
 }
 
+/// Commands that harm the file `$f`. The last one keeps its length and its time.
+const HARMS: [&str; 4] = [
+    "rm $f",
+    "truncate -s 9 $f",
+    ": > $f",
+    "cp -p $f was; printf changed | dd of=$f bs=1 conv=notrunc status=none; touch -r was $f",
+];
+
+#[test]
+fn a_copy_of_the_inbox_is_compared_with_the_records() {
+    let copies = [
+        "cp -a in new; rm -r in; mv new in",
+        "cp -r in new; rm -r in; mv new in",
+        "mv in old; mkdir in; cp -a old/. in",
+        "mkdir old; mv in/.mark-* in/alice old; cp -a old/.mark-* old/alice in",
+        // The mark of 0.7.0 has one line.
+        "sed -i 2d in/.mark-*; sleep 0.1; cp -a in new; rm -r in; mv new in",
+    ];
+    for (copy, harm) in copies.into_iter().zip(HARMS.into_iter().rev().cycle()) {
+        let pair = FolderPair::pruned();
+        pair.shell(&format!("{copy}; f={COPY}/b; {harm}"));
+        assert_eq!(pair.checks(), [1, 1], "{copy}");
+        assert_eq!(pair.repair() / 50_000, 1, "{copy}");
+        pair.is_equal("field", COPY);
+        assert_eq!(pair.checks(), [0, 0], "{copy}");
+    }
+}
+
+#[test]
+fn a_copy_of_the_inbox_gets_the_stored_files_that_it_lacks() {
+    for harm in &HARMS[..2] {
+        let pair = FolderPair::pruned();
+        pair.shell(&format!("cp -a in new; rm -r in; mv new in; f={COPY}/stored; {harm}"));
+        assert!(pair.repair() < 1_000, "{harm}");
+        pair.is_equal("field", COPY);
+    }
+}
+
+#[test]
+fn fsck_tells_damage_of_a_pruned_file_from_an_edit() {
+    for (harm, code) in HARMS.into_iter().zip([0, 0, 1, 1]) {
+        let pair = FolderPair::pruned();
+        pair.shell(&format!("f={COPY}/b; {harm}"));
+        assert_eq!(pair.checks(), [code; 2], "{harm}");
+        pair.alice.succeeds("send field --incremental --again");
+        assert_eq!(pair.alice.run("flush").code, 1, "{harm}");
+        pair.deliver("");
+        pair.is_equal("field", COPY);
+        assert_eq!(pair.checks(), [0, 0], "{harm}");
+    }
+}
+
 #[test]
 fn a_drive_that_was_not_mounted_gets_what_it_has_missed() {
     for prunes in [false, true] {
@@ -98,7 +150,12 @@ fn a_start_before_the_drive_is_mounted_costs_nothing() {
 
 #[test]
 fn removed_files_and_a_copied_inbox_are_no_loss() {
-    for change in ["rm -r in/alice", "mv in other; mkdir in; cp -r other/alice in"] {
+    for change in [
+        "rm -r in/alice",
+        "sed -i 2d in/.mark-*; rm -r in/alice",
+        "mv in other; mkdir in; cp -r other/alice in",
+        "mv in other; cp -a other in",
+    ] {
         let pair = FolderPair::pruned();
         pair.shell(change);
         let has_photo = || pair.bob.here.path(COPY).join("a").exists();

@@ -1,0 +1,105 @@
+//! An SQLite database and its journals are one unit.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::process::Command;
+
+use rustix::fs::{FlockOperation, fcntl_lock};
+
+use super::{COPY, FolderPair};
+use crate::support::{Ran, Workplace, noise, plain_node, require, size, wait_until};
+
+impl FolderPair {
+    fn write_database(&self, seed: u64) {
+        self.write("db", [&b"SQLite format 3\0"[..], &noise(seed, 200_000)].concat());
+    }
+}
+
+#[test]
+fn sqlite_reads_and_writes_on_both_sides_despite_kills() {
+    if !["python3", "strace", "ptrace"].into_iter().all(require) {
+        return;
+    }
+    for seed in 1..=size(1, 5) {
+        let here = Workplace::new();
+        here.file("sqlite.py", include_str!("sqlite.py"));
+        let mut python = Command::new("python3");
+        python.arg("sqlite.py").arg(plain_node());
+        python.args([seed, size(10, 60)].map(|it: u32| it.to_string())).current_dir(here.path(""));
+        Ran::of(python).output();
+    }
+}
+
+#[test]
+fn a_database_travels_only_with_its_journal() {
+    let pair = FolderPair::new("");
+    let write = |day: u8| pair.write("db", format!("SQLite format 3\0{day}"));
+    write(1);
+    for name in ["db-wal", "db-shm", "trip", "trip-journal", "trip-shm"] {
+        pair.write(name, "text");
+    }
+    pair.deliver("");
+    write(2);
+    ["db-wal", "trip-journal"].iter().for_each(|name| pair.rename(&format!("field/{name}"), name));
+    symlink("trip", pair.alice.here.path("field/db-journal")).unwrap();
+    assert_eq!(pair.alice.run("send field --incremental").code, 1);
+    pair.alice.succeeds("flush");
+    assert!(pair.bob.text_at(&format!("{COPY}/db")).ends_with('1'));
+    assert_eq!(pair.bob.names_at(COPY), ["db", "db-wal", "trip", "trip-journal", "trip-shm"]);
+    pair.rename("field/db-journal", "link");
+    pair.deliver("");
+    assert_eq!(pair.bob.names_at(COPY), ["db", "trip", "trip-journal", "trip-shm"]);
+}
+
+#[test]
+fn a_new_journal_neither_sends_nor_copies_its_database() {
+    let pair = FolderPair::new("");
+    pair.write_database(1);
+    pair.deliver("");
+    let inode = || pair.bob.here.path(format!("{COPY}/db")).metadata().unwrap().ino();
+    let first = inode();
+    for day in 0..3 {
+        pair.write("db-wal", noise(day, 1_000));
+        assert!(pair.deliver("").1 < 2_000, "{day}");
+        pair.is_equal("field", COPY);
+        assert_eq!(inode(), first, "{day}");
+        pair.bob.succeeds("prune --older-than 0s");
+    }
+    assert!(!pair.bob.here.path("in/.kept").exists());
+}
+
+#[test]
+fn a_database_waits_for_the_end_of_a_transaction() {
+    let pair = FolderPair::new("");
+    pair.write_database(1);
+    pair.deliver("");
+    let journal = format!("{COPY}/db-journal");
+    let database = File::options().write(true).open(pair.bob.here.path(format!("{COPY}/db")));
+    let database = database.unwrap();
+    fcntl_lock(&database, FlockOperation::LockExclusive).unwrap();
+    pair.bob.here.file(&journal, "the former pages");
+    pair.write_database(2);
+    pair.alice.succeeds("send field --incremental");
+    assert!(pair.alice.run("flush").stderr.contains("inbox"));
+    assert!(pair.bob.run("list --received").stdout.contains("has locked the database"));
+    fs::remove_file(pair.bob.here.path(journal)).unwrap();
+    drop(database);
+    let sent = fs::read(pair.alice.here.path("field/db")).unwrap();
+    let copy = pair.bob.here.path(format!("{COPY}/db"));
+    wait_until("a retry", || fs::read(&copy).is_ok_and(|found| found == sent));
+}
+
+#[test]
+fn a_renamed_database_leaves_nothing_behind() {
+    let pair = FolderPair::new("");
+    pair.write_database(1);
+    pair.write("db-wal", noise(2, 9_000));
+    pair.deliver("");
+    pair.bob.succeeds("prune --older-than 0s");
+    for suffix in ["", "-wal"] {
+        pair.rename(&format!("field/db{suffix}"), &format!("field/trip-journal{suffix}"));
+    }
+    assert!(pair.deliver("--delete").1 < 1_000);
+    pair.is_equal("field", COPY);
+    assert_eq!(pair.bob.names_at("in/.kept/alice"), [""; 0]);
+}
