@@ -37,10 +37,9 @@ impl FolderScan<'_> {
     pub(super) fn is_journal(&self, path: &Path) -> bool {
         let Some((database, slot)) = database_of(path) else { return false };
         let is_other = || self.root.join(path).symlink_metadata().is_ok_and(|it| !it.is_file());
+        let is_excluded = [database, path].into_iter().any(|it| (self.excludes)(it, false));
         is_database(&self.root.join(database))
-            && !(self.excludes)(database, false)
-            && !(self.excludes)(path, false)
-            && !(slot == SHARED_INDEX && is_other())
+            && !(is_excluded || slot == SHARED_INDEX && is_other())
     }
 
     pub(super) fn database(&mut self, database: ScannedPath<'_>) -> anyhow::Result<()> {

@@ -65,7 +65,7 @@ pub fn read_linked_function(mut module: impl Read) -> io::Result<Option<String>>
             }
             Err(_) => break,
         };
-        if module.by_ref().take(wanted as u64).read_to_end(&mut head)? == 0 {
+        if module.by_ref().take(wanted).read_to_end(&mut head)? == 0 {
             break;
         }
     }
