@@ -135,7 +135,8 @@ fn names_travel_on_removable_media() {
     let mut received = names(&destination, "--received");
     received.sort();
     assert_eq!(received, ["", "two.txt"]);
-    assert_eq!(carrier.run("import stick").code, 0);
+    let ran = carrier.run("import stick");
+    assert!(ran.code == 1 && ran.stderr.contains("has not confirmed names"), "{ran:?}");
     assert_eq!(std::fs::read_dir(&stick).unwrap().count(), 0, "nothing stays on the stick");
 }
 
