@@ -83,11 +83,13 @@ async def interrupted_step(node: Node) -> None:
     async with connect(node, "--dir", "interrupted") as client:
         await run(client, "for name in 'ab': open(name, 'w').write(name)")
         # A kill between the two files leaves this.
-        for name in "b", ".session/last":
-            (node.work / "interrupted" / name).unlink()
+        work = node.work / "interrupted"
+        slot = json.loads((work / ".session/000001.changes").read_text())["changes"]["b"]["staged"]["id"]
+        (work / "b").rename(work / f".node-{slot:016x}")
+        (work / ".session/last").unlink()
         text, _ = await run(client, "print(open('b').read())")
         assert text.startswith("b\n") and "step 1 was interrupted; 1 of" in text, text
-        (node.work / "interrupted/b").unlink()
+        (work / "b").unlink()
         assert "interrupted" not in (await run(client, "1"))[0]
 
 
