@@ -15,7 +15,8 @@ use anyhow::anyhow;
 
 use super::{EntryPlace, FolderMerge, KeptFile, StagedChange, Stages, split};
 use crate::databases::{
-    DATABASE, DatabaseLock, SHARED_INDEX, SLOTS, database_of, files_of, is_database, is_in_use,
+    DATABASE, DatabaseLock, SHARED_INDEX, SLOTS, check_not_idle, database_of, files_of,
+    is_database, is_in_use, is_in_wal_mode,
 };
 use crate::digest::Digest;
 use crate::digest_at;
@@ -239,6 +240,11 @@ impl FolderMerge<'_> {
             self.history.forget_files();
             self.stage_slot(unit, DATABASE)?;
             rustix::fs::syncfs(&self.staging.0).map_err(io::Error::from)?;
+        }
+        let has_journal = (DATABASE + 1..SHARED_INDEX).any(|slot| unit.item(slot).is_some());
+        if has_journal || is_in_wal_mode(&old[DATABASE]) {
+            self.history.forget_files();
+            check_not_idle(&old[DATABASE])?;
         }
         let has_companion = |slot: usize| unit.item(slot).is_some() || is_file_or_link(&old[slot]);
         if (DATABASE + 1..SLOTS).any(has_companion) {

@@ -172,6 +172,20 @@ assert COPY.stat().st_ino == inode, "an unchanged database was copied"
 for copy_event in "read only", "write", "read and stay", "write and stay", "prune", "read", "crash":
     play("insert", copy_event)
 
+# A connection has no lock before its first query, and then looks for the journal by its name.
+for has_journal in True, False:
+    former_rows, idle = rows_of(COPY, "log"), sqlite3.connect(f"file:{COPY}?mode=ro", uri=True)
+    change_source("truncate")
+    if has_journal:
+        change_source("insert")
+    succeed("laptop", "courier", "send", "field", "--incremental")
+    succeed("laptop", "courier", "export", "stick")
+    waiting = run("office", "courier", "import", "stick")
+    assert waiting.returncode == 1 and "has opened the database" in waiting.stderr, waiting
+    assert {row[0] for row in idle.execute("select * from log")} == former_rows
+    idle.close()
+    play("insert", "nothing")
+
 # Not each architecture has the calls with a `?`.
 CALLS = ["?rename,?renameat", "renameat2", "linkat", "?unlink,unlinkat"]
 KILLS = list(itertools.product(CALLS, [1, 2, 3]))
