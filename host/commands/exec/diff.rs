@@ -4,9 +4,11 @@
 //! In a pipe, the diff is a patch. If it cannot state each change exactly, it ends with lines for
 //! which `git apply` refuses all of it.
 
+use std::collections::HashSet;
 use std::fmt::Write as _;
+use std::fs;
 use std::io::{IsTerminal as _, stdout};
-use std::path::Component;
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
 use similar::{ChangeTag, TextDiff};
@@ -55,7 +57,11 @@ pub fn print_all(changes: &[GuestChange<'_>], output: &[u8]) -> anyhow::Result<(
             obstacle = Some(format!("it cannot state the change of `{}`", shown_path(change)));
         }
     }
-    match obstacle.filter(|_| is_patch) {
+    let emptied = || {
+        let directory = printable(&emptied_directory(&changes)?.to_string_lossy());
+        Some(format!("git would remove the emptied directory `{directory}`"))
+    };
+    match is_patch.then(|| obstacle.or_else(emptied)).flatten() {
         Some(why) => {
             print(format!("This is no patch, because {why}.\n{REFUSED_HUNK}\n").as_bytes())
         }
@@ -68,6 +74,23 @@ fn follows_from(change: &GuestChange<'_>, next: Option<&&GuestChange<'_>>) -> bo
     let sides = [&change.before, &change.after];
     sides.into_iter().flatten().all(|entry| *entry == TreeEntry::Directory)
         && next.is_some_and(|next| next.shown().starts_with(change.shown()))
+}
+
+/// Returns a directory that stays, and from which the changes remove each entry.
+fn emptied_directory(changes: &[&GuestChange<'_>]) -> Option<PathBuf> {
+    let real = |change: &&GuestChange<'_>| change.mount.real.join(&change.below);
+    let (removals, writes): (Vec<_>, Vec<_>) = changes.iter().partition(|it| it.after.is_none());
+    let removed: HashSet<_> = removals.iter().map(real).collect();
+    let mut settled: HashSet<_> =
+        writes.iter().filter_map(|it| real(it).parent().map(Path::to_owned)).collect();
+    removals.iter().find_map(|change| {
+        let directory = real(change).parent()?.to_owned();
+        let is_open = !removed.contains(&directory) && settled.insert(directory.clone());
+        let mut entries = is_open.then(|| fs::read_dir(directory))?.ok()?.flatten();
+        // Git keeps the directory in which it runs.
+        let shown = change.shown().parent().filter(|it| *it != "")?.to_owned();
+        entries.all(|entry| removed.contains(&entry.path())).then_some(shown)
+    })
 }
 
 fn shown_path(change: &GuestChange<'_>) -> String {

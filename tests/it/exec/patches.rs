@@ -20,17 +20,19 @@ fn git_applies_a_diff_rightly_or_refuses_it() {
     let mut applied = [0, 0];
     for round in 0..size(60, 600) {
         let [patched, written] = ["patched", "written"].map(|it| format!("{it}{round}/p"));
-        for name in ["stays", "d/stays"].into_iter().chain(NAMES[..4].iter().copied()) {
+        for name in ["stays", "only/h"].into_iter().chain(NAMES[..4].iter().copied()) {
             let text = random.choice(TEXTS).unwrap();
             here.file(format!("{patched}/{name}"), text);
             here.file(format!("{written}/{name}"), text);
         }
         let steps = Vec::from_iter((0..2).map(|_| {
             let (name, text) = (random.choice(NAMES).unwrap(), random.choice(TEXTS).unwrap());
-            match random.u8(..12) {
+            match random.u8(..14) {
                 0 | 1 => format!("remove {}", name.replace(' ', "")),
                 2 => "mkdir empty".to_owned(),
                 3 => "out ---\ta/p/x\n+++\tb/p/x\n".to_owned(),
+                4 => "remove only/h".to_owned(),
+                5 => "remove only/h; rmdir only".to_owned(),
                 _ if name.contains(' ') => format!("rename a {name}"),
                 _ if name.starts_with("new") => format!("mkdir new; write {name} {text}"),
                 _ => format!("write {name} {text}"),
