@@ -86,8 +86,13 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let result = ChangesArchive::of(&answer.result)?;
     let changes = result.changes(&job.project)?;
     let code = exit_code(args, &answer.result);
-    let proof = &answer.result.proof;
-    let run = FinishedExec { project: &job.project, proof, archive: &result, changes: &changes };
+    let run = FinishedExec {
+        project: &job.project,
+        proof: &answer.result.proof,
+        log: &answer.result.log,
+        archive: &result,
+        changes: &changes,
+    };
     match (&slot, &preview) {
         (_, Some(preview)) => preview.check_run(&run)?,
         (Some(slot), _) if !args.write && shows_changes(args, &run) => slot.record(&run)?,

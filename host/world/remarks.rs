@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::outcome::Outcome;
 use super::remedies::{GAS, LOG, MEMORY, OUTPUT};
-use super::world::{DESCRIPTORS_MAX, FILE_BYTES_MAX, NODES_MAX, OutputSource, World};
+use super::world::{DESCRIPTORS_MAX, FILE_BYTES_MAX, NODES_MAX, OutputSource, ScratchLoss, World};
 use crate::limits::{Limits, TABLE_GROWTH_MAX};
 
 /// Beginning of the line that names written files which are not in the output.
@@ -14,6 +14,9 @@ pub const UNKEPT_FILES: &str = "the node: written, but not kept: ";
 
 /// Most files in that line.
 const UNKEPT_MAX: usize = 5;
+
+/// Most characters of a path in the line on the scratch directory, which a stored log must hold.
+const PATH_CHARS_MAX: usize = 60;
 
 /// Longest log of a run that reached its time limit. The log travels in one message.
 const TIMEOUT_LOG_BYTES_MAX: u64 = 64 << 10;
@@ -33,6 +36,9 @@ pub struct MetLimits {
     /// Paths of files that the guest wrote, if those that are its output are missing.
     pub written: Option<Vec<String>>,
     pub no_snapshot: Option<SnapshotObstacle>,
+    /// Only a guest that has exited has this, so no snapshot does.
+    #[serde(skip)]
+    pub scratch: Option<ScratchLoss>,
 }
 
 /// The reason why expensive start functions must run again for each slice.
@@ -112,6 +118,18 @@ pub(crate) fn on_unkept_files(world: &World, outcome: Outcome) -> Option<String>
     Some(format!("{UNKEPT_FILES}`{}`{more}; {remedy}\n", paths.join("`, `")))
 }
 
+/// Returns the line for which `exec --write` refuses the changes of a process.
+fn on_scratch(ScratchLoss { paths, copy }: &ScratchLoss) -> String {
+    let quoted = |path: &String| {
+        let end = path.char_indices().rev().nth(PATH_CHARS_MAX);
+        let (cut, end) = end.map_or(("", &path[..]), |(at, _)| ("...", &path[at..]));
+        format!("`{cut}{}`", end.replace(char::is_control, "?"))
+    };
+    let named = Vec::from_iter(paths.iter().take(UNKEPT_MAX).map(quoted)).join(", ");
+    let more = if paths.len() > UNKEPT_MAX { " and more" } else { "" };
+    format!("{UNKEPT_FILES}{}, which may have the former content of {named}{more}\n", quoted(copy))
+}
+
 /// Returns the end of the log of a run that reached its time limit.
 pub(crate) fn at_timeout(mut log: Vec<u8>, limits: &Limits, met: &MetLimits) -> Vec<u8> {
     let bytes_max = limits.log_bytes.min(TIMEOUT_LOG_BYTES_MAX) as usize;
@@ -147,6 +165,7 @@ pub(crate) fn append(
     } else if let Some(written) = met.written.as_ref().filter(|written| !written.is_empty()) {
         remarks.push_str(&line(missing_output(written)));
     }
+    remarks.extend(met.scratch.as_ref().map(on_scratch));
     let bytes_max = limits.log_bytes as usize;
     if !remarks.is_empty() && log.last().is_some_and(|last| *last != b'\n') {
         log.push(b'\n');

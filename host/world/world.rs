@@ -9,6 +9,7 @@ mod tree;
 mod archive;
 mod changes;
 mod builder;
+mod scratch;
 
 use std::sync::Arc;
 
@@ -22,6 +23,7 @@ pub use self::errno::{Errno, errno_of, no_result};
 pub(crate) use self::errno::{WasiFailure, WasiResult};
 pub(crate) use self::file_bytes::FileBytes;
 pub use self::file_time::FileTime;
+pub use self::scratch::ScratchLoss;
 pub use self::tree::{Content, FILE_BYTES_MAX, Files, NODES_MAX, ROOT};
 pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
 pub use compute_primitives::settings::{

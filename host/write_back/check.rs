@@ -13,6 +13,7 @@ use super::refusal::{WriteRefusal, first_of};
 const PATH_BYTES_MAX: usize = 4096 - 32;
 
 const STICKY_BIT: u16 = 0o1000;
+const SHARED_SEARCH_BITS: u16 = 0o011;
 
 /// Files that are valid only together with the SQLite database of their name.
 const SQLITE_SUFFIXES: [&str; 4] = ["-wal", "-shm", "-journal", ""];
@@ -142,6 +143,13 @@ impl TargetHandles<'_> {
             };
             ensure!(is_same, CHANGED);
             check_former(entry, &found.status, change)?;
+            // The slots of its files would be in the directory above.
+            let gained = entry.directory.status.0.stx_mode & !found.status.0.stx_mode;
+            ensure!(
+                !(is_directory && plan.makes_room(path)) || gained & SHARED_SEARCH_BITS == 0,
+                "a private directory, whose files others could read while a file takes its name; \
+                remove the directory first"
+            );
         } else if let Some(found) = &found {
             let other = as_other_kind(path);
             let cause = if view.hides(path) || view.hides(&other) { UNSEEN } else { CHANGED };

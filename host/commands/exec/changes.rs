@@ -52,7 +52,7 @@ impl<'a> ChangesArchive<'a> {
     }
 
     /// Returns the entries that the guest has left in its scratch directory.
-    pub fn scratch_paths(&self) -> Vec<String> {
+    fn scratch_paths(&self) -> Vec<String> {
         let Some(TreeEntry::File(names)) = self.0.get(Path::new(SCRATCH)) else {
             return Vec::new();
         };

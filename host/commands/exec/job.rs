@@ -84,6 +84,8 @@ impl ProcessJob {
             world,
             unpinned,
             no_cache: args.no_cache,
+            // The store may have evicted the log, and with it a reason to refuse the changes.
+            with_whole_log: args.write,
             ..compute_remote::of_module(Digest::of(b""), &path.to_string_lossy())
         };
         Ok(Self { request, project, module, input, spool })

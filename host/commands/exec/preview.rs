@@ -45,6 +45,7 @@ pub struct PreviewSlot {
 pub struct FinishedExec<'a> {
     pub project: &'a Project,
     pub proof: &'a SliceProof,
+    pub log: &'a [u8],
     pub archive: &'a ChangesArchive<'a>,
     pub changes: &'a [GuestChange<'a>],
 }

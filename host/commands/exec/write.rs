@@ -1,6 +1,6 @@
 //! `--write`: turns the changes of a guest into one transaction, or refuses all of them.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fs::Metadata;
 use std::path::{Path, PathBuf};
 
@@ -10,14 +10,14 @@ use super::changes::{GuestChange, TreeEntry, entries_of};
 use super::interrupts;
 use super::options::ExecArgs;
 use super::preview::FinishedExec;
-use crate::{ExitStatus, print_error};
+use crate::{ExitStatus, print_error, printable};
 use compute_base::digest::Digest;
 use compute_base::text::shell_word;
 use compute_base::time::system_clock;
 use compute_files::inputs::is_hidden;
-use compute_files::left_out::first_of;
 use compute_files::project::Project;
 use compute_interface::exclude::{ExcludePatterns, is_system_file};
+use compute_sandbox::examine::UNKEPT_FILES;
 use compute_view::session::StepFile;
 use compute_write_back::{
     GuestView, NewContents, PlanRecords, TargetDirectory, WritePlan, WriteRefusal,
@@ -142,7 +142,7 @@ fn allowed_changes<'a>(
     run: &FinishedExec<'a>,
     hidden: &ExcludePatterns,
 ) -> Result<Vec<&'a GuestChange<'a>>, WriteRefusal> {
-    let mut refusal = check_scratch(run);
+    let mut refusal = check_scratch(run.log);
     let mut allowed = Vec::new();
     for change in run.changes {
         match objection(change, hidden, run.project) {
@@ -154,28 +154,15 @@ fn allowed_changes<'a>(
     refusal.into_result().map(|()| allowed)
 }
 
-/// Refuses each file that may have moved to the scratch directory. The output has only the names
-/// at the top of that directory, and any of them may be an archive or a renamed file.
-fn check_scratch(run: &FinishedExec<'_>) -> WriteRefusal {
+/// Refuses the changes if a former content may be only in the scratch directory. The output lacks
+/// those files, so the node tells it in the last line of the log.
+fn check_scratch(log: &[u8]) -> WriteRefusal {
     let mut refusal = WriteRefusal::default();
-    let dropped = run.archive.scratch_paths();
-    if dropped.is_empty() {
-        return refusal;
-    }
-    let why = format!(
-        "its content may be in {}, and the scratch directory is dropped; to keep that, add \
-        `--dir DIR::/tmp`",
-        first_of(&dropped)
-    );
-    let names: HashSet<_> = dropped.iter().filter_map(|it| Path::new(it).file_name()).collect();
-    let written = run.changes.iter().filter_map(|change| change.after.as_ref());
-    let kept: HashSet<_> = written.map(content).chain([&[][..]]).collect();
-    for change in run.changes {
-        let is_gone = change.before.as_ref().is_some_and(|it| !kept.contains(content(it)));
-        let has_successor = change.after.as_ref().is_some_and(|it| !content(it).is_empty());
-        if is_gone && (!has_successor || change.below.iter().any(|name| names.contains(name))) {
-            refusal.add(&change.shown().to_string_lossy(), &why);
-        }
+    let log = String::from_utf8_lossy(log);
+    if let Some(file) = log.lines().next_back().and_then(|line| line.strip_prefix(UNKEPT_FILES)) {
+        let remedy = "to keep it, add `--dir DIR::/tmp`";
+        let why = format!("the scratch directory is dropped with {}; {remedy}", printable(file));
+        refusal.add("/tmp", &why);
     }
     refusal
 }

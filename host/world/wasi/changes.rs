@@ -69,6 +69,7 @@ impl HostState {
             let first = world.first_files(world.start.root_among(&self.assets));
             add_changes(world, &first, &mut entries)?;
             scratch = world.new_in_scratch(&first);
+            self.met.scratch = world.scratch_loss(&first);
         }
         entries.extend((!scratch.is_empty()).then(|| (SCRATCH.to_owned(), Some(&scratch[..]))));
         let archive = self.archive_of(entries)?;

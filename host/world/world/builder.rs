@@ -146,10 +146,10 @@ impl World {
         }
         let (tops, has_top) = (builder.tops(), !builder.implied.contains_key(&ROOT));
         let files = builder.finish(0).files;
-        let top = files.remaining_directory(ROOT).filter(|_| has_top);
+        let top = files.remaining_directory(ROOT);
         let scratch =
             top.and_then(|top| top.find(b"tmp").filter(|_| top.find_listed(b"tmp").is_none()));
-        FirstFiles { files, tops, scratch }
+        FirstFiles { files, tops, has_top, scratch }
     }
 }
 

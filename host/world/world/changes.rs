@@ -34,7 +34,9 @@ pub struct FirstFiles {
     pub(crate) files: Files,
     /// The directories whose changes count, with their paths.
     pub(crate) tops: Vec<(Inode, String)>,
-    /// The scratch `/tmp` of a process, if a guest can mistake it for a part of its top directory.
+    /// Whether the root tree has `/` itself.
+    pub(crate) has_top: bool,
+    /// The scratch `/tmp` of a process.
     pub(crate) scratch: Option<Inode>,
 }
 
@@ -48,15 +50,6 @@ struct EntryPair<'a> {
 }
 
 impl World {
-    /// Returns the names that the guest has left in its scratch directory, each with a zero byte.
-    pub(crate) fn new_in_scratch(&self, first: &FirstFiles) -> Vec<u8> {
-        let Some(scratch) = first.scratch else { return Vec::new() };
-        let [old, new] = [&first.files, &self.files].map(|it| it.remaining_directory(scratch));
-        let names = new.into_iter().flat_map(|new| new.list(0)).map(|(_, entry)| &entry.name[..]);
-        let names = names.filter(|name| old.is_none_or(|old| old.find(name).is_none()));
-        names.flat_map(|name| [name, b"\0"]).flatten().copied().collect()
-    }
-
     /// Passes each path that differs from `first` to `each`, with its bytes or a link's target, and
     /// before the paths below it. An output tree is new as a whole. `taken` is the output if the
     /// run has delivered one; the file that it came from is omitted.
@@ -64,9 +57,18 @@ impl World {
         &'a self,
         first: &FirstFiles,
         taken: Option<&'a [u8]>,
+        each: impl FnMut(&str, FileChange, &'a [u8]),
+    ) -> Result<(), TooManyChanges> {
+        self.changes_below(&first.tops, &first.files, taken, each)
+    }
+
+    pub(super) fn changes_below<'a>(
+        &'a self,
+        tops: &[(Inode, String)],
+        start: &Files,
+        taken: Option<&'a [u8]>,
         mut each: impl FnMut(&str, FileChange, &'a [u8]),
     ) -> Result<(), TooManyChanges> {
-        let start = &first.files;
         let source = &self.start.settings.output;
         let output_path = output_path(source);
         let taken = match source {
@@ -74,7 +76,7 @@ impl World {
             OutputSource::Stdout | OutputSource::Tree => None,
         };
         let mut waiting = Vec::new();
-        let mut tops = first.tops.iter();
+        let mut tops = tops.iter();
         let mut path = String::new();
         let mut bytes_left = CHANGED_BYTES_MAX;
         let mut path_bytes_left = CHANGED_PATH_BYTES_MAX;

@@ -3,6 +3,7 @@
 
 use std::fs;
 use std::io::Read as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -29,29 +30,48 @@ fn an_interrupt_during_the_diff_writes_nothing() {
 
 #[test]
 fn a_file_that_has_moved_to_the_scratch_directory_stays() {
-    for (steps, is_refused) in [
-        ("rename a tmp/b", true),
-        ("rename d tmp/e", true),
-        ("rename a tmp/a; write a new", true),
-        ("write tmp/all.zip x; write a ", true),
-        ("write tmp/log x; write a new", false),
-        ("write tmp/log x; rename a b", false),
-        ("write tmp/log x; remove tmp/log; remove a", false),
-    ] {
-        let here = Workplace::new();
-        here.file("p/a", "a");
-        here.file("p/d/c", "c");
-        let before = files_in(&here.path("p"));
-        let preview = exec(&here, "--dir p::.", steps).stderr;
-        assert_eq!(preview.contains("would refuse"), is_refused, "{steps}: {preview}");
-        let ran = exec(&here, "--dir p::. --write", steps);
-        assert_eq!(ran.code, if is_refused { 125 } else { 0 }, "{steps}: {ran:?}");
-        assert_eq!(files_in(&here.path("p")) == before, is_refused, "{steps}");
-        if is_refused {
-            fs::create_dir(here.path("kept")).unwrap();
-            assert_eq!(exec(&here, "--dir p::. --dir kept::/tmp --write", steps).code, 0);
-            assert!(!files_in(&here.path("kept")).is_empty());
+    let cases = [
+        ("rename @a tmp/b", true),
+        ("rename @d tmp/e", true),
+        ("rename @a tmp/a; write @a new", true),
+        ("mkdir tmp/old; rename @a tmp/old/1; write @a new; exit 1", true),
+        ("write tmp/all.zip x; write @a ", true),
+        ("write tmp/log x; write @a new", false),
+        ("write tmp/a x; write @a new", false),
+        ("write tmp/log x; rename @a @b", false),
+        ("write tmp/log x; remove tmp/log; remove @a", false),
+        ("write @b x; remove @a", false),
+    ];
+    for (guest, top) in [(".", ""), ("/p", "p/"), ("/tmp/p", "tmp/p/")] {
+        for (steps, is_refused) in cases {
+            let (here, steps) = (Workplace::new(), steps.replace('@', top));
+            here.file("p/a", "a");
+            here.file("p/d/c", "c");
+            let before = files_in(&here.path("p"));
+            let preview = exec(&here, &format!("--dir p::{guest}"), &steps).stderr;
+            assert_eq!(preview.contains("would refuse"), is_refused, "{steps}: {preview}");
+            let ran = exec(&here, &format!("--dir p::{guest} --write"), &steps);
+            assert_eq!(ran.code, if is_refused { 125 } else { 0 }, "{steps}: {ran:?}");
+            assert_eq!(files_in(&here.path("p")) == before, is_refused, "{steps}");
+            if is_refused && !guest.starts_with("/tmp") {
+                fs::create_dir(here.path("kept")).unwrap();
+                exec(&here, &format!("--dir p::{guest} --dir kept::/tmp --write"), &steps);
+                assert!(!files_in(&here.path("kept")).is_empty(), "{steps}");
+            }
         }
+    }
+}
+
+#[test]
+fn a_file_cannot_take_the_name_of_a_private_directory() {
+    for (mode, code) in [(0o700, 125), (0o755, 0)] {
+        let here = Workplace::new();
+        here.file("p/d/c", "secret");
+        for (directory, mode) in [("p", 0o755), ("p/d", mode)] {
+            fs::set_permissions(here.path(directory), fs::Permissions::from_mode(mode)).unwrap();
+        }
+        let ran = exec(&here, "--dir p::. --write", "remove d/c; rmdir d; write d new");
+        assert_eq!((ran.code, here.path("p/d").is_file()), (code, code == 0), "{ran:?}");
     }
 }
 
