@@ -1,7 +1,7 @@
 """`node exec` with Go's formatter on a project of 2,000 files, of which it lists those that it would
 change. Both sides have optimised code. The time is that of the whole command. Go reads the seed and
 the clock, so only a repeat with `--reproducible` is replayed. The last row is the CPU time to rewrite
-all files, which lie nine directories deep.
+2,000 files nine directories deep. Each has only one function, so that the formatter costs little.
 """
 
 import os
@@ -17,10 +17,10 @@ FUNCTIONS_PER_FILE = 16
 DEEP = "src/main/go/org/example/shop/orders/internal"
 
 
-def write_project(top: Path, files: int) -> None:
+def write_project(top: Path, files: int, functions_per_file: int) -> None:
     for number in range(files):
         body = f"{{\nif a>{number}{{return a*2}}\nreturn 0}}\n"
-        functions = (f"func f{it}(a int)int{body}" for it in range(FUNCTIONS_PER_FILE))
+        functions = (f"func f{it}(a int)int{body}" for it in range(functions_per_file))
         os.makedirs(directory := top / f"package{number // 20}", exist_ok=True)
         (directory / f"file{number}.go").write_text("package p\n" + "".join(functions))
 
@@ -31,7 +31,7 @@ def rows(bench: Bench) -> Iterator[Row]:
     target = [f"GOROOT={GO}", "GOOS=wasip1", "GOARCH=wasm", "GOTOOLCHAIN=local"]
     timed("env", *target, GO / "bin/go", "build", "-o", tool, "cmd/gofmt")
     timed(WASMTIME, "compile", tool, "-o", compiled)
-    write_project(project, files)
+    write_project(project, files, FUNCTIONS_PER_FILE)
     mount = ["--dir", f"{project}::/"]
 
     def exec_s(*options: str) -> float:
@@ -48,7 +48,7 @@ def rows(bench: Bench) -> Iterator[Row]:
     deep = bench.directory()
 
     def rewrite_s(*runtime: object) -> float:
-        write_project(deep / DEEP, files)
+        write_project(deep / DEEP, files, 1)
         cpu_ms = timed(*runtime, "-w", ".").cpu_ms
         if "return a * 2" not in (deep / DEEP / "package0/file0.go").read_text():
             raise SystemExit(f"`{runtime[0]}` has not formatted the project")
