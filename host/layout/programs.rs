@@ -67,7 +67,7 @@ pub static INTERPRETERS: [KnownInterpreter; 6] = [
     KnownInterpreter {
         name: "python-data@4",
         module: "d344d4f516e807ec7aa8f3ba1ffa0fc141bb9c5973b43ac37d154ae23238ecb6",
-        root: Some("9ba838cf07fe75c300151e20133670174cc606ee40642e2167e9a7ee04963982"),
+        root: Some("cd046343848f2c5ef8e275a3dcecc968c35ea33ee059f84653d723f4d1b996a9"),
         args: &["/runtime/main.py"],
     },
 ];

@@ -55,6 +55,8 @@ OVERFLOWS = [
     "counts[np.array([2**32])]",
     "np.cumsum(large, out=large)",
     "large.prod(dtype=large.dtype)",
+    "np.einsum('i,i', counts, counts, dtype=counts.dtype)",
+    "np.einsum('i,i->i', counts, counts, out=counts)",
     "np.add.at(large, [-1], large[:1])",
     "np.subtract.at(large, [0, 0, 0], large[0])",
     "np.multiply.at(counts, [0], counts)",

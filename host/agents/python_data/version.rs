@@ -155,7 +155,7 @@ pub static VERSIONS: [Version; 4] = [
         drivers: &[DRIVER_2, CHANGES_3, CHANGES_4],
         has_image: true,
         module: "d344d4f516e807ec7aa8f3ba1ffa0fc141bb9c5973b43ac37d154ae23238ecb6",
-        root: "9ba838cf07fe75c300151e20133670174cc606ee40642e2167e9a7ee04963982",
+        root: "cd046343848f2c5ef8e275a3dcecc968c35ea33ee059f84653d723f4d1b996a9",
         packages: &PACKAGES,
         keeps_state: true,
         step_version: Some(3),

@@ -91,6 +91,18 @@ def widen_filters(module: Any) -> None:
     wrap(module, "_get_output", get_output)
 
 
+def check_einsum(einsum: Any, /, *operands: Any, **options: Any) -> Any:
+    """`integers` checks only a call without options. `out` may be one of the operands."""
+    out = options.get("out")
+    former = [it.copy() if isinstance(it, np.ndarray) and np.may_share_memory(it, out) else it for it in operands]
+    result = einsum(*operands, **options)
+    if options and getattr(result, "dtype", None) == np.int32:
+        if not np.array_equal(result, einsum(*former, dtype=np.int64, casting="unsafe")):
+            end_run(integers.OVERFLOW_SIGNAL, sys._getframe())
+    return result
+
+
+wrap(np._core.einsumfunc, "c_einsum", check_einsum)
 # The result is a float, but compiled code subtracts in the type of the values.
 wrap(pd.core.algorithms, "diff", lambda diff, values, *args, **options: diff(wide(values), *args, **options))
 np.errstate.__new__ = staticmethod(new_errstate)
