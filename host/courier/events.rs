@@ -322,7 +322,7 @@ pub(super) fn report_notices(
     for (peer, names) in unpublished {
         let what = format!(
             "`{peer}` has stored {}, but its inbox is not up to date; there, `node courier list \
-            --received` has the reason, and `node courier prune` frees space",
+            --received` has the reason, such as a full disk or an open database",
             listed(&names)
         );
         reply(CourierEvent::Warning { what });

@@ -95,7 +95,8 @@ impl Disclosure {
 
     /// Refuses the sensitive files of a tree, unless the sender has chosen to include them.
     pub fn review_tree(&self, files: &SensitiveFiles) -> anyhow::Result<()> {
-        self.refuse(files, "repeat the run without them, for example with --exclude PATTERN")
+        let remedy = "repeat the run with --exclude PATTERN, or with an archive that lacks them";
+        self.refuse(files, remedy)
     }
 
     fn refuse(&self, files: &SensitiveFiles, remedy: &str) -> anyhow::Result<()> {
