@@ -50,7 +50,7 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
         (module.to_str().and_then(|text| text.parse::<ModuleKey>().ok()), Path::new(module));
     match key.map(|key| find_stored(&key, stored)) {
         Some(Ok(digest)) => Ok(NamedModule::Stored(digest)),
-        Some(Err(StoredError::NotFound(key))) if !file.exists() => {
+        Some(Err(StoredError::NotFound(key))) if !file.exists() || file.is_dir() => {
             let remedy = match KnownProgram::named(&key.to_string()) {
                 Some(known) => format!("`node module get {}` fetches it", known.name),
                 None => {

@@ -101,6 +101,12 @@ pub fn on_interrupt(action: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().spawn(wait).map(drop)
 }
 
+/// Lets the process go on when its terminal is closed.
+pub fn ignore_hangup() {
+    // SAFETY: no handler is installed.
+    unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
+}
+
 /// Returns true if the reader of our output has closed the pipe.
 pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
     error.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::BrokenPipe)

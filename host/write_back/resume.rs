@@ -46,14 +46,16 @@ impl TargetHandles<'_> {
         if overtaken.is_empty() {
             return self.apply(plan);
         }
-        let changed = format!("because files have changed since: {}", first_of(&overtaken));
+        let why = "because these files or their hidden copies have changed since";
+        let changed = format!("{why}: {}", first_of(&overtaken));
         if is_pending {
             self.undo(plan, &mut notes);
             plan.changes.clear();
-            let undone = format!("the replaced and removed files are put back, {changed}");
+            let undone =
+                format!("the replaced and removed files are put back, {changed}; new ones stay");
             return [undone].into_iter().chain(notes.lines()).collect();
         }
-        let left = format!("nothing more is written, {changed}");
+        let left = format!("nothing more is written, {changed}; the files written so far stay");
         [left].into_iter().chain(notes.lines()).chain(self.settle_only(plan)).collect()
     }
 

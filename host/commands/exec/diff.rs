@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{IsTerminal as _, stdout};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
@@ -29,6 +30,9 @@ const PATCH_STARTS: [&[u8]; 2] = [b"@@ -", b"diff --git "];
 
 /// A hunk without the header of a file.
 const REFUSED_HUNK: &str = "@@ -0,0 +0,0 @@";
+
+const SHARED_READ_BITS: u32 = 0o044;
+const OWNER_EXECUTE_BIT: u32 = 0o100;
 
 struct FileDiff {
     text: String,
@@ -54,14 +58,20 @@ pub fn print_all(changes: &[GuestChange<'_>], output: &[u8]) -> anyhow::Result<(
         let FileDiff { text, is_exact } = diff_of(change, is_patch)?;
         print(text.as_bytes())?;
         if obstacle.is_none() && !is_exact && !follows_from(change, changes.get(index + 1)) {
-            obstacle = Some(format!("it cannot state the change of `{}`", shown_path(change)));
+            let why = match is_relative(&change.shown()) {
+                true => "it cannot state the change of",
+                false => "git needs a path below the current directory, as from `--dir .`, and not",
+            };
+            obstacle = Some(format!("{why} `{}`", shown_path(change)));
         }
     }
     let emptied = || {
         let directory = printable(&emptied_directory(&changes)?.to_string_lossy());
         Some(format!("git would remove the emptied directory `{directory}`"))
     };
-    match is_patch.then(|| obstacle.or_else(emptied)).flatten() {
+    let with_mode =
+        || Some(format!("git would lose the mode of `{}`", shown_path(with_own_mode(&changes)?)));
+    match is_patch.then(|| obstacle.or_else(emptied).or_else(with_mode)).flatten() {
         Some(why) => {
             print(format!("This is no patch, because {why}.\n{REFUSED_HUNK}\n").as_bytes())
         }
@@ -93,6 +103,27 @@ fn emptied_directory(changes: &[&GuestChange<'_>]) -> Option<PathBuf> {
     })
 }
 
+/// Returns a file that is more private than its directory, and that is changed or may be moved; or
+/// an executable one that may be moved. Git writes each file anew, with the default mode.
+fn with_own_mode<'a>(changes: &[&'a GuestChange<'a>]) -> Option<&'a GuestChange<'a>> {
+    let is_file = |entry: &Option<TreeEntry<'_>>| matches!(entry, Some(TreeEntry::File(_)));
+    let has_new_file = changes.iter().any(|it| is_file(&it.after) && it.before.is_none());
+    let mode_of = |path: &Path| path.metadata().map_or(0, |it| it.mode());
+    changes.iter().copied().filter(|change| is_file(&change.before)).find(|change| {
+        let real = change.mount.real.join(&change.below);
+        let mode = mode_of(&real);
+        let is_private = real.parent().map_or(0, mode_of) & !mode & SHARED_READ_BITS != 0;
+        match change.after {
+            Some(_) => is_private,
+            None => has_new_file && (is_private || mode & OWNER_EXECUTE_BIT != 0),
+        }
+    })
+}
+
+fn is_relative(path: &Path) -> bool {
+    path.components().all(|name| matches!(name, Component::Normal(_)))
+}
+
 fn shown_path(change: &GuestChange<'_>) -> String {
     printable(&change.shown().to_string_lossy())
 }
@@ -108,9 +139,8 @@ fn diff_of(change: &GuestChange<'_>, is_patch: bool) -> anyhow::Result<FileDiff>
         });
     };
     let shown = change.shown();
-    let is_relative = shown.components().all(|name| matches!(name, Component::Normal(_)));
     // An empty file that is created or removed has no hunk.
-    let mut is_exact = is_relative && shown.to_str() == Some(&path) && before != after;
+    let mut is_exact = is_relative(&shown) && shown.to_str() == Some(&path) && before != after;
     // `patch` takes a space for the end of a name, unless a tab follows.
     let tab = if path.contains(' ') { "\t" } else { "" };
     let name =

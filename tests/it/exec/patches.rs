@@ -1,6 +1,8 @@
 //! `--diff` in a pipe, as the input of `git apply`.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::{exec, files_in, tool};
@@ -10,6 +12,11 @@ const NAMES: [&str; 7] = ["a", "b", "d/c", "d/e f", "new/ä\\", "\"g", "tab\ther
 const TEXTS: [&str; 9] =
     ["", "1", "1\n2\n", "1\n3\n", "1\r\n2\r\n", "1\r\n3\r\n", "-- a\n\\ b\n", "\x1b\n", "\0"];
 
+fn files_and_modes_in(top: &Path) -> Vec<(PathBuf, u32, Option<String>)> {
+    let mode_of = |path: &Path| top.join(path).metadata().unwrap().permissions().mode();
+    files_in(top).into_iter().map(|(path, text)| (path.clone(), mode_of(&path), text)).collect()
+}
+
 #[test]
 fn git_applies_a_diff_rightly_or_refuses_it() {
     if !require("git") {
@@ -18,12 +25,15 @@ fn git_applies_a_diff_rightly_or_refuses_it() {
     let mut random = fastrand::Rng::with_seed(141);
     let here = Workplace::new();
     let mut applied = [0, 0];
-    for round in 0..size(60, 600) {
+    for round in 0..size(80, 600) {
         let [patched, written] = ["patched", "written"].map(|it| format!("{it}{round}/p"));
         for name in ["stays", "only/h"].into_iter().chain(NAMES[..4].iter().copied()) {
             let text = random.choice(TEXTS).unwrap();
-            here.file(format!("{patched}/{name}"), text);
-            here.file(format!("{written}/{name}"), text);
+            let mode = random.choice([0o644, 0o644, 0o644, 0o644, 0o755, 0o600]).unwrap();
+            for project in [&patched, &written] {
+                let file = here.file(format!("{project}/{name}"), text);
+                fs::set_permissions(file, fs::Permissions::from_mode(mode)).unwrap();
+            }
         }
         let steps = Vec::from_iter((0..2).map(|_| {
             let (name, text) = (random.choice(NAMES).unwrap(), random.choice(TEXTS).unwrap());
@@ -45,14 +55,15 @@ fn git_applies_a_diff_rightly_or_refuses_it() {
             command.env("NODE_DATA_DIR", here.path("node-data"));
             Ran::of(command)
         };
-        let before = files_in(&here.path(&patched));
+        let before = files_and_modes_in(&here.path(&patched));
         let patch = here.file("patch", run(&patched, "--diff").stdout);
         assert_eq!(run(&written, "--write").code, 0, "{steps:?}");
         let mut git = Command::new("git");
         git.arg("apply").arg(&patch).current_dir(here.path(&patched).parent().unwrap());
         let is_applied = Ran::of(git).code == 0;
-        let expected = if is_applied { files_in(&here.path(written)) } else { before };
-        assert_eq!(files_in(&here.path(patched)), expected, "{:?}", fs::read_to_string(patch));
+        let expected = if is_applied { files_and_modes_in(&here.path(written)) } else { before };
+        let found = files_and_modes_in(&here.path(patched));
+        assert_eq!(found, expected, "{:?}", fs::read_to_string(patch));
         applied[usize::from(is_applied)] += 1;
     }
     assert!(applied.iter().all(|count| *count >= 10), "{applied:?}");

@@ -29,6 +29,21 @@ fn an_interrupt_during_the_diff_writes_nothing() {
 }
 
 #[test]
+fn a_closed_terminal_leaves_no_half_of_a_transaction() {
+    let here = Workplace::new();
+    let names = Vec::from_iter((0..1000).map(|number| format!("{number:03}")));
+    names.iter().for_each(|name| drop(here.file(format!("p/{name}"), "old")));
+    let steps = Vec::from_iter(names.iter().map(|name| format!("write {name} new")));
+    here.file("tool.wat", tool(&steps.join("; ")));
+    let mut command = here.command("exec --dir p::. --write tool.wat".split(' '));
+    let mut child = command.stderr(Stdio::null()).spawn().unwrap();
+    while fs::read(here.path("p/000")).unwrap() == b"old" && child.try_wait().unwrap().is_none() {}
+    let _ = kill_process(Pid::from_child(&child), Signal::HUP);
+    assert!(child.wait().unwrap().success());
+    assert!(files_in(&here.path("p")).values().all(|text| text.as_deref() == Some("new")));
+}
+
+#[test]
 fn a_file_that_has_moved_to_the_scratch_directory_stays() {
     let cases = [
         ("rename @a tmp/b", true),
