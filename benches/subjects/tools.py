@@ -1,7 +1,7 @@
 """`node exec` with Go's formatter on a project of 2,000 files, of which it lists those that it would
 change. Both sides have optimised code. The time is that of the whole command. Go reads the seed and
-the clock, so only a repeat with `--reproducible` is replayed. The last row is the CPU time to rewrite
-2,000 files nine directories deep. Each has only one function, so that the formatter costs little.
+the clock, so only a repeat with `--reproducible` is replayed. The last row is the CPU time to
+rewrite 2,000 files nine directories deep. Each has one function, so formatting costs little.
 """
 
 import os
