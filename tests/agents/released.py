@@ -6,7 +6,7 @@ import sys
 import zipfile
 from unittest import TestCase
 
-from harness import ROOT, Node
+from harness import ROOT, Node, wait_until
 from sessions import connect, run
 
 sys.path.append(str(ROOT / "python"))
@@ -32,6 +32,8 @@ async def refuses_new_work(node: Node, choice: str) -> None:
         refusal, _ = await run(client, "1", fails=True)
     for text in script.stderr, refusal:
         assert "module get python-data`" in text and choice in text, text
+    # A command fails if it reaches the agent's node while that ends.
+    wait_until("the end of the agent's node", lambda: node.run("list").stderr == "")
 
 
 async def before_the_update(node: Node) -> None:
