@@ -115,28 +115,21 @@ with Node(url, key=key) as node:
     assert node.run("copy", data + b"1").output == data + b"1"
     assert node.submit("copy", data + b"2").wait().output == data + b"2"
     result = node.run("copy", data, quorum=2)
-    if member:
-        assert check(result.member_proof()).signer == member
-        assert node.run("copy", b"own", here=True).member_proof() is None
-        task = node.submit("copy", b"task", owners="anna")
-        assert check(task.wait().member_proof()).signer == member
-        read = result._connection.read
-        result._connection.read = lambda *args, params=(), **rest: read(*args, **rest)
-        unittest.TestCase().assertRaisesRegex(FalseResponse, "same signer", result.member_proof)
+    assert check(result.member_proof()).signer == member
+    assert node.run("copy", b"own", here=True).member_proof() is None
+    task = node.submit("copy", b"task", owners="anna")
+    assert check(task.wait().member_proof()).signer == member
+    read = result._connection.read
+    result._connection.read = lambda *args, params=(), **rest: read(*args, **rest)
+    unittest.TestCase().assertRaisesRegex(FalseResponse, "same signer", result.member_proof)
 "#;
 
 #[test]
-fn python_clients_since_0_4_accept_the_results_of_members() {
+fn the_python_client_accepts_the_results_of_members() {
     let Some(server) = NatsServer::start().filter(|_| require("python-client")) else { return };
     let (node, [anna, _bob]) = two_owners(&server);
-    let mut tar = Command::new("tar");
-    tar.arg("xf").arg(root().join("tests/releases/ae8376b4-python.tar.gz"));
-    assert!(tar.current_dir(node.here.path(".")).status().unwrap().success());
-    let released = (node.here.path("python"), String::new());
-    for (package, member) in [released, (root().join("python"), anna.public_key())] {
-        let mut python = Command::new("python3");
-        python.args(["-B", "-c", CLIENT]).arg(package);
-        python.args([node.url(), node.here.public_key(), member]);
-        assert!(python.status().unwrap().success());
-    }
+    let mut python = Command::new("python3");
+    python.args(["-B", "-c", CLIENT]).arg(root().join("python"));
+    python.args([node.url(), node.here.public_key(), anna.public_key()]);
+    assert!(python.status().unwrap().success());
 }

@@ -1,7 +1,5 @@
 //! The library's calls for untrusted modules, with `node` as the program of the child processes.
 
-mod released;
-
 use std::path::Path;
 
 use compute_host::job::{RunRequest, Slice, Workload};

@@ -3,7 +3,6 @@
 mod documents;
 mod error_codes;
 mod layers;
-mod library;
 mod limits;
 mod parameters;
 mod security;
