@@ -169,7 +169,7 @@ def try_image(image, scratch):
     code, output = image.run(volume, image.command)
     expect(code == 2 and "no token is configured" in output, "the network needs a token", output)
 
-    _, output = image.run(volume, ["token", "new", "alice", "--right", "run"])
+    _, output = image.run(volume, ["token", "new", "alice", "--permission", "run"])
     secret, config = output.split("\n", 1)[0], output[output.index("[tokens") :]
     (volume / "config.toml").write_text(config)
     log = (scratch / "log").open("w")

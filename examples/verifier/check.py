@@ -216,7 +216,7 @@ def run(check: Check) -> None:
     sort = GUESTS / "dist/sort-lines-c.wasm"
     check.guest(sort, small, "done", "--arg=-r", "--arg", "", "--env", "LANG=C")
     check.guest(sort, small, "done", "--asset", asset, "--asset", f"b={long}")
-    check.guest(sort, small, "no_output_file", limits=["--output", "file:lines"])
+    check.guest(sort, small, "no_output_file", limits=["--output-from", "file:lines"])
     check.guest(sort, long, "out_of_gas", limits=["--gas", "5000000"])
     for gas in ["1", "70000", "300000"]:
         words = GUESTS / "dist/word-count-rust.wasm"

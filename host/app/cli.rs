@@ -86,7 +86,7 @@ enum NodeCommand {
     /// Run a program as a tool, on a private copy of your files
     #[command(after_help = EXEC_EXAMPLES)]
     Exec(Deferred<Box<ExecArgs>>),
-    /// The prefix that these commands had in earlier releases; they also work without it
+    /// An optional word before each of these commands
     #[command(subcommand, hide = true, after_help = "Example:\n  node run --help")]
     Compute(Deferred<ComputeCommand>),
     /// Serve the web UI and the HTTP API, and forward pending bundles, until stopped by a signal

@@ -1,7 +1,6 @@
 //! HTTP service of the node: the routes of all subjects, in their layers.
 //!
 //! * Each subject brings its own routes.
-//! * `aliases` has the released paths that lead to other routes.
 //! * `page` is the web UI.
 //! * `probes` answers health checks and the metrics scraper.
 //! * `openapi` describes the API.
@@ -10,7 +9,6 @@
 //! `relative_links`, `answer_before_the_end`, `order_layer`, `check_codings`, `reserve_response`
 //! and `check_free_space`, in this order: the layer that the code adds last is the first.
 
-mod aliases;
 mod stores;
 mod probes;
 mod openapi;
@@ -237,7 +235,7 @@ fn routes(state: AppState) -> Router {
     let disputes = DisputeService { slices: slices.clone(), judge: state.judge.clone() };
     let (splits, bytes_max) = (state.splits.clone(), slices.upload_bytes_max);
     let agents = state.agents.clone();
-    let routes = page::routes(&state)
+    page::routes(&state)
         .at("/v1/openapi.json", get(openapi::describe))
         .at("/metrics", get(probes::scrape))
         .at("/healthz", get(probes::alive))
@@ -256,8 +254,8 @@ fn routes(state: AppState) -> Router {
         .method_not_allowed_fallback(method_not_allowed)
         .layer(from_fn_with_state((reserve, bytes_max), check_free_space))
         .layer(from_fn_with_state(pools, reserve_response))
-        .layer(from_fn(check_codings));
-    aliases::with_aliases(routes).layer(map_response(nosniff))
+        .layer(from_fn(check_codings))
+        .layer(map_response(nosniff))
 }
 
 async fn method_not_allowed() -> HttpProblem {

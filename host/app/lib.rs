@@ -59,18 +59,6 @@ pub use compute_tasks::{queue, runs, slice_tasks as tasks};
 
 pub use self::entry::serve_if_child;
 
-/// The paths that jobs, the runner and tasks had as one package.
-#[doc(hidden)]
-pub mod slices {
-    pub use compute_jobs::*;
-    pub use compute_runner::{self as runner, batch, defaults, policy_warning};
-    pub use compute_tasks::{slice_tasks as tasks, *};
-
-    pub mod verdict {
-        pub use compute_layout::Verdict;
-    }
-}
-
 pub mod verify;
 mod entry;
 #[cfg(feature = "jemalloc")]

@@ -13,14 +13,13 @@ use compute_tasks::metrics::SliceMetrics;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
 pub use self::scrape::{ScrapeError, ScrapeSources};
-use crate::slices;
 
 pub const CONTENT_TYPE: &str = prometheus::TEXT_FORMAT;
 
 /// All metrics of a node. docs/metrics.md documents them.
 pub static TABLE: LazyLock<Vec<MetricFamily>> = LazyLock::new(|| {
     let tables = [
-        slices::metrics::TABLE,
+        compute_tasks::metrics::TABLE,
         table::TABLE,
         compute_media::METRICS,
         compute_split::METRICS,

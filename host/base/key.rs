@@ -6,9 +6,6 @@ mod rotation;
 mod trust;
 mod ring;
 mod signer;
-#[doc(hidden)]
-#[deprecated(note = "use `rotate` and `import` of `Keyring` or `Signer`")]
-pub mod commands;
 
 use std::io;
 

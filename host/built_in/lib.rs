@@ -16,8 +16,6 @@ pub use self::external_data::UploadedFile;
 
 pub struct BuiltInModule {
     pub name: &'static str,
-    /// Name of the workload in the first release that had it. It stays an alias, and JSON has it.
-    pub released_name: &'static str,
     pub conventions: Conventions,
     gzip: &'static [u8],
     digest: &'static [u8; 32],
@@ -61,7 +59,6 @@ macro_rules! module {
     ($name:literal) => {
         BuiltInModule {
             name: $name,
-            released_name: $name,
             conventions: Conventions::NONE,
             gzip: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".gz")),
             digest: include_bytes!(concat!(env!("OUT_DIR"), "/", $name, ".blake3")),
@@ -72,14 +69,12 @@ macro_rules! module {
 
 /// Converts images.
 pub static IMAGE: BuiltInModule = BuiltInModule {
-    released_name: "media",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
     ..module!("image")
 };
 
 /// Converts audio.
 pub static AUDIO: BuiltInModule = BuiltInModule {
-    released_name: "sound",
     conventions: Conventions { file_per_argument: true, ..Conventions::NONE },
     ..module!("audio")
 };
@@ -88,7 +83,7 @@ pub static AUDIO: BuiltInModule = BuiltInModule {
 pub static VIDEO: BuiltInModule = module!("video");
 
 /// Splits a video into segments, and concatenates the transcoded ones.
-pub static MUX: BuiltInModule = BuiltInModule { released_name: "film", ..module!("mux") };
+pub static MUX: BuiltInModule = module!("mux");
 
 /// Runs ONNX models.
 pub static ONNX: BuiltInModule = BuiltInModule {
@@ -151,9 +146,18 @@ pub fn successor_of(digest: &Digest) -> Option<&'static BuiltInModule> {
     built_in_named(workload_name(digest)?).filter(|module| module.digest() != *digest)
 }
 
-/// Returns the built-in module with this name or alias.
 pub fn built_in_named(name: &str) -> Option<&'static BuiltInModule> {
-    BUILT_IN.into_iter().find(|module| [module.name, module.released_name].contains(&name))
+    BUILT_IN.into_iter().find(|module| module.name == name)
+}
+
+/// Translates the name of a workload in stored data: in the plan of a video, or in a config.
+pub fn present_name(stored: &str) -> &str {
+    match stored {
+        "media" => IMAGE.name,
+        "sound" => AUDIO.name,
+        "film" => MUX.name,
+        name => name,
+    }
 }
 
 #[cfg(test)]

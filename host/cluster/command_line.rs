@@ -17,7 +17,7 @@ use super::status::ClusterStatus;
 use super::withdrawn;
 use crate::base::private_file;
 use crate::base::program;
-use crate::base::quantity::{counts, duration};
+use crate::base::quantity::duration;
 use crate::base::text::printable;
 use crate::base::time::system_clock;
 use crate::job::OwnerName;
@@ -53,10 +53,6 @@ pub enum ClusterCommand {
         /// Time after which the access expires, such as 12h or 30d
         #[arg(long, value_name = "TIME", default_value = "90d", value_parser = lifetime)]
         expires: Duration,
-        /// The released form of --expires
-        #[arg(long, hide = true, value_name = "N", conflicts_with = "expires")]
-        #[arg(value_parser = counts::<u32>(1..=ACCESS_DAYS_MAX.into()))]
-        days: Option<u32>,
     },
     /// Give no more slices to the machines of an owner; withdraw and list their unchecked results
     Expel(ExpelOwner),
@@ -105,10 +101,9 @@ pub fn main(
 ) -> anyhow::Result<ExitStatus> {
     match command {
         ClusterCommand::Init { directory, server } => return init(&directory, server),
-        ClusterCommand::Invite { directory, owner, expires, days } => {
+        ClusterCommand::Invite { directory, owner, expires } => {
             let access = ClusterAccess::read(&directory.join(ACCESS_FILE).to_string_lossy())?;
-            let lifetime = days.map_or(expires, |days| days * DAY);
-            let expires = Duration::from_secs(system_clock() / 1_000) + lifetime;
+            let expires = Duration::from_secs(system_clock() / 1_000) + expires;
             let file = directory.join(format!("{owner}.access"));
             let former = ClusterAccess::read(&file.to_string_lossy());
             let is_renewed = former.is_ok_and(|former| former.owner == owner);

@@ -71,7 +71,6 @@ pub enum SliceCommand {
     /// Cancel tasks that wait or run
     Cancel(Deferred<Placed<CancelArgs, OnRemote>>),
     /// Retry a failed task, optionally with other limits
-    #[command(alias = "again")]
     Retry(Deferred<Placed<RetryRun, OnRemote>>),
     /// Run a model on text, audio, images or tensors, with proofs
     #[command(after_help = INFER_EXAMPLES)]

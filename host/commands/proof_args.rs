@@ -1,20 +1,19 @@
 //! The options by which `verify` and `proof pack` find the files and the job of a proof.
 
 use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::ensure;
 use clap::Args;
 use clap::builder::{OsStringValueParser, TypedValueParser as _};
 
 use crate::driver::{DriverArgs, LibraryRefusal};
-use crate::{guest, print_error};
+use crate::guest;
 use compute_files::inputs::InputFilter;
 use compute_files::job_inputs::JobInputArgs;
 use compute_files::project::GuestDirectory;
 use compute_files::{Spool, TreeFilter};
 use compute_remote::Session;
-use compute_sandbox::OutputSource;
 use compute_verifier::{GivenLibrary, GivenParts, HeldFiles, JobParts};
 
 /// The guest to run on a slice, and its arguments.
@@ -42,8 +41,6 @@ impl JobArgs {
 }
 
 #[derive(Args, Default)]
-// Elsewhere, `--output` is an alias of `--output-from`. Here, its value decides.
-#[command(mut_arg("output", |source| source.alias(None)))]
 pub struct ProofArgs {
     /// An output to compare with the proof: a file or a directory; may be repeated [default: those
     /// beside the proof]
@@ -56,7 +53,7 @@ pub struct ProofArgs {
     #[arg(value_parser = OsStringValueParser::new().try_map(GuestDirectory::parse))]
     pub directories: Vec<GuestDirectory>,
     /// The required signer: a public key, the name of a trusted key, or `self` for this node
-    #[arg(long, alias = "signer", value_name = "KEY|NAME")]
+    #[arg(long, value_name = "KEY|NAME")]
     pub key: Option<String>,
     #[command(flatten)]
     pub job: JobArgs,
@@ -74,11 +71,8 @@ pub struct ProofArgs {
 }
 
 impl ProofArgs {
-    /// Returns the options of the job, with an `--output` that means `--output-from`.
     pub fn job_inputs(&self) -> JobInputArgs {
         let mut inputs = self.job.inputs.clone();
-        let source = self.outputs.iter().find_map(|output| source_in(output));
-        inputs.world.output = inputs.world.output.take().or(source);
         inputs.tree_filter = Some(TreeFilter::of_inputs(&self.filter, None));
         inputs
     }
@@ -135,23 +129,13 @@ impl ProofArgs {
             !filter.needs_inputs() || paths.len() > 2 || paths[1..].iter().any(|it| it.is_dir()),
             "--hidden and --exclude select among inputs; name their directory after the results"
         );
-        let (sources, outputs): (Vec<_>, Vec<_>) =
-            self.outputs.iter().cloned().partition(|output| source_in(output).is_some());
-        for source in sources.iter().filter(|source| source.exists()).map(|it| it.display()) {
-            let note = format!("--output {source} means --output-from; the file is `./{source}`");
-            print_error("note", &note);
-        }
         let bytes_max = session.node.config()?.slice_bytes_max;
         let proof = spool.copy_of(&paths[0], bytes_max)?.unwrap_or_else(|| paths[0].clone());
         Ok(HeldFiles {
             proof,
             inputs: spool.files(&paths[1..])?,
             filter,
-            outputs: spool.files(&outputs)?,
+            outputs: spool.files(&self.outputs)?,
         })
     }
-}
-
-fn source_in(output: &Path) -> Option<OutputSource> {
-    output.to_str()?.parse().ok()
 }

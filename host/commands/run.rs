@@ -13,7 +13,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use clap::builder::{PossibleValue, PossibleValuesParser};
+use clap::builder::PossibleValuesParser;
 use clap::{Arg, Args};
 
 use self::backtraces::BacktraceScope;
@@ -92,7 +92,7 @@ pub struct RunArgs {
     #[command(flatten)]
     filter: InputFilter,
     /// The guest to run [default: the workload that the file's name begins with]
-    #[arg(long, value_parser = PossibleValuesParser::new(USER_NAMES.map(with_alias)))]
+    #[arg(long, value_parser = PossibleValuesParser::new(USER_NAMES))]
     workload: Option<String>,
     /// The module to run as the guest: the name or digest of a stored one, or a file (.wasm or
     /// .wat)
@@ -335,11 +335,6 @@ fn guest(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<Gu
         return Ok(args.workload.clone().map_or(GuestSource::FromFileName, GuestSource::Named));
     };
     step.driver.find(module, session).map(GuestSource::from)
-}
-
-/// Returns the name of a workload as a value of `--workload`.
-fn with_alias(name: &'static str) -> PossibleValue {
-    PossibleValue::new(name).aliases(built_in_named(name).map(|module| module.released_name))
 }
 
 /// Returns the request for a step, without files.

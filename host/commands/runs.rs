@@ -13,7 +13,6 @@ use compute_base::time::system_clock;
 use compute_interface::client::ApiError;
 use compute_interface::table::Heading::{self, Number, Status, Text};
 use compute_interface::table::{ListWriter, is_table};
-use compute_jobs::job::built_in_named;
 use compute_remote::{ApiPart, PageCursors, Session};
 use compute_split::tasks::PartsWork as _;
 use compute_split::{SplitProof, SplitWork};
@@ -200,7 +199,6 @@ fn row(run: &RunSummary, now_ms: u64) -> Vec<String> {
 fn cells(run: &RunSummary, now_ms: u64) -> [String; 6] {
     let age = Duration::from_millis(now_ms.saturating_sub(run.started_unix_ms));
     let module = run.module.get(..SHORT).filter(|_| run.module.len() == 64).unwrap_or(&run.module);
-    let module = built_in_named(module).map_or(module, |workload| workload.name);
     let id: String = run.id().chars().take(SHORT).collect();
     let duration = run.duration_us.map(|duration_us| format!("{} ms", duration_us / 1000));
     [

@@ -58,7 +58,7 @@ pub struct VerifyArgs {
     #[arg(long, value_name = "ENGINES", value_parser = parse_proof_engines)]
     engines: Option<ProofEngines>,
     /// The number of randomly sampled segments of each video that run again [default: all]
-    #[arg(long, alias = "parts", value_name = "N", value_parser = counts::<u64>(1..=1_000_000))]
+    #[arg(long, value_name = "N", value_parser = counts::<u64>(1..=1_000_000))]
     segments: Option<u64>,
     /// Run only a random sample of the proofs, parts, segments or steps again, such as 5% or 10
     /// [default: all]

@@ -47,7 +47,7 @@ pub enum CourierCommand {
         #[arg(long)]
         force: bool,
         /// A backup of this node's former key, for a bundle that was sealed before a rotation
-        #[arg(long = "key-file", alias = "key", value_name = "FILE")]
+        #[arg(long = "key-file", value_name = "FILE")]
         #[serde(skip)]
         key: Option<PathBuf>,
     },

@@ -30,9 +30,9 @@ const PATH_CHARS_MAX: usize = 256;
 /// Route label of requests that match no route, or were refused before routing.
 const NO_ROUTE: &str = "none";
 
-/// Pattern of the route that responded. A request has one if its path was an alias.
+/// Pattern of the route that responded.
 #[derive(Clone, Copy)]
-pub struct Route(pub &'static str);
+struct Route(&'static str);
 
 /// Token of the request, attached to its response.
 #[derive(Clone)]

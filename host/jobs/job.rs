@@ -20,10 +20,7 @@ pub use compute_built_in::{
     built_in_named,
 };
 #[doc(hidden)]
-pub use compute_built_in::{
-    AUDIO as SOUND, BUILT_IN as INCLUDED, BuiltInModule as IncludedModule, IMAGE as MEDIA,
-    MUX as FILM, built_in as included, built_in_named as included_named, successor_of,
-};
+pub use compute_built_in::{present_name, successor_of};
 pub use compute_proof::{
     ASSETS_MAX, NotASliceId, NotAnOwnerName, OWNERS_MAX, OwnerName, SliceId, WORKLOAD_NAMES,
 };

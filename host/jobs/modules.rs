@@ -14,7 +14,6 @@ mod later;
 mod failures;
 mod tiers;
 mod problem;
-mod aliases;
 pub mod commands;
 
 use std::io::Read;
@@ -454,11 +453,6 @@ impl Modules {
             "module" => module.to_string(),
             workload => workload.to_owned(),
         })
-    }
-
-    #[doc(hidden)]
-    pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
-        self.store()?.find(key)
     }
 
     /// Compiles `admitted`, and stores it if that succeeds. Durable on return. The name's owner is

@@ -324,8 +324,7 @@ fn json_line(file: &Path, kind: &MediaKind, written: &Written<'_>) -> String {
             let new = written
                 .iter()
                 .map(|new| json!({ "file": new.path.to_string_lossy(), "bytes": new.bytes }));
-            let new = Value::Array(new.collect());
-            kind.json_keys.iter().for_each(|key| object[key] = new.clone());
+            object[kind.json_key] = Value::Array(new.collect());
         }
     }
     format!("{object}\n")

@@ -17,6 +17,6 @@ mod convert;
 pub use self::convert::{CONVERT_EXAMPLES, ConvertArgs, convert, output_names};
 pub use self::metrics::{TABLE as METRICS, read_metrics};
 pub use self::queue::{VideoQueue, VideoWork};
-pub use self::routes::{VideoService, no_such_video};
+pub use self::routes::VideoService;
 pub use self::video::plan::PlannedStep;
 pub use self::video::proof::VideoProof;

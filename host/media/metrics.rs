@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering;
 
-use compute_interface::metrics::{MetricFamily, register_counter, register_gauge};
+use compute_interface::metrics::{register_counter, register_gauge};
 use compute_tasks::queue::QueueStats;
 use prometheus::Registry;
 
@@ -19,24 +19,13 @@ compute_interface::metrics! {
         "frames that were converted for clients";
 }
 
-/// The same metrics under their released names.
-const ALIASES: [MetricFamily; 4] = [
-    MetricFamily { name: "node_films", ..VIDEOS },
-    MetricFamily { name: "node_films_bytes", ..VIDEO_BYTES },
-    MetricFamily { name: "node_films_finished_bytes", ..FINISHED_BYTES },
-    MetricFamily { name: "node_film_frames_total", ..FRAMES },
-];
-
 /// Registers the present figures.
 pub fn read_metrics(queue: &VideoQueue, registry: &Registry) {
     let QueueStats { waiting, running, bytes, output_bytes } = queue.depth();
     let frames = queue.kind().work.frames.load(Ordering::Relaxed);
     let videos = [(&["waiting"][..], waiting as f64), (&["running"], running as f64)];
-    let standard = [VIDEOS, VIDEO_BYTES, FINISHED_BYTES, FRAMES];
-    for [of_videos, of_bytes, of_finished, of_frames] in [standard, ALIASES] {
-        register_gauge(registry, &of_videos, videos);
-        register_gauge(registry, &of_bytes, [(&[], bytes as f64)]);
-        register_gauge(registry, &of_finished, [(&[], output_bytes as f64)]);
-        register_counter(registry, &of_frames, [(&[], frames)]);
-    }
+    register_gauge(registry, &VIDEOS, videos);
+    register_gauge(registry, &VIDEO_BYTES, [(&[], bytes as f64)]);
+    register_gauge(registry, &FINISHED_BYTES, [(&[], output_bytes as f64)]);
+    register_counter(registry, &FRAMES, [(&[], frames)]);
 }

@@ -13,7 +13,7 @@ use utoipa::{IntoParams, OpenApi};
 
 use super::options::check_conversion;
 use super::queue::{OPTIONS_BYTES_MAX, VideoKind, VideoQueue, VideoStatus, VideoTaskJob};
-use super::schema::{Collection, VideoBody, VideoFormSchema, VideoPageBody};
+use super::schema::{VideoBody, VideoFormSchema, VideoPageBody};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{BodyPieces, FormReader, UploadSource, content_length, is_form};
@@ -86,7 +86,6 @@ pub struct NewVideoQuery {
 pub async fn convert(
     State(service): State<VideoService>,
     caller: Caller,
-    collection: Collection,
     Parameters(parameters): Parameters<PolicyQuery<NewVideoQuery>>,
     request: Request,
 ) -> Result<Response, HttpProblem> {
@@ -109,7 +108,7 @@ pub async fn convert(
     let id = service.pools.on_disk(tenant, move || upload.finish(job)).await??;
     tracing::debug!(task = %id, "accepted a video");
     // A quick client may have deleted it.
-    let body = collection.body(&service.queue.status(tenant, &id)?.ok_or_else(no_such_video)?);
+    let body = VideoBody::of(&service.queue.status(tenant, &id)?.ok_or_else(no_such_video)?);
     let location = HeaderValue::try_from(&body.status)?;
     Ok((StatusCode::ACCEPTED, [(LOCATION, location)], warning, Json(body)).into_response())
 }
@@ -141,7 +140,7 @@ async fn receive(
                 check_options(&options)?;
                 to = Some(options);
             }
-            Some("video" | "film") => {
+            Some("video") => {
                 let to = to.ok_or_else(missing)?;
                 let upload = upload.store(&mut source, memory).await?;
                 return match form.next_part().await? {
@@ -199,7 +198,6 @@ pub struct VideosQuery {
 pub async fn list(
     State(service): State<VideoService>,
     caller: Caller,
-    collection: Collection,
     Parameters(VideosQuery { max, after }): Parameters<VideosQuery>,
 ) -> Result<Json<VideoPageBody>, HttpProblem> {
     caller.require(Permission::Run)?;
@@ -213,11 +211,11 @@ pub async fn list(
     for id in ids.iter().take(max) {
         let Some(status) = service.queue.status(&caller.tenant, id)? else { continue };
         // One damaged video must not fail a list. A request for its status gets the error.
-        let body = explain(&service, &caller, collection, &status).await;
-        videos.push(body.unwrap_or_else(|_| collection.body(&status)));
+        let body = explain(&service, &caller, &status).await;
+        videos.push(body.unwrap_or_else(|_| VideoBody::of(&status)));
     }
     let next = videos.last().filter(|_| ids.len() > max).map(|video| video.video.clone());
-    Ok(Json(VideoPageBody { released_key: videos.clone(), videos, next }))
+    Ok(Json(VideoPageBody { videos, next }))
 }
 
 /// Shows the status of a video.
@@ -232,21 +230,19 @@ pub async fn list(
 pub async fn status(
     State(service): State<VideoService>,
     caller: Caller,
-    collection: Collection,
     Path(video): Path<String>,
 ) -> Result<Json<VideoBody>, HttpProblem> {
-    explain(&service, &caller, collection, &service.find(&caller, &video)?).await.map(Json)
+    explain(&service, &caller, &service.find(&caller, &video)?).await.map(Json)
 }
 
 /// Returns the body for a status, with the withdrawal of a video that is done.
 async fn explain(
     service: &VideoService,
     caller: &Caller,
-    collection: Collection,
     status: &VideoStatus,
 ) -> Result<VideoBody, HttpProblem> {
     let reason = service.queue.withdrawal(&service.pools, &caller.tenant, status).await?;
-    let body = collection.body(status);
+    let body = VideoBody::of(status);
     Ok(VideoBody { reason: reason.or(body.reason), ..body })
 }
 
@@ -269,7 +265,7 @@ pub async fn remove(
     VideoKind::remove(service.queue, caller.tenant, id).await.map(|()| StatusCode::NO_CONTENT)
 }
 
-pub fn no_such_video() -> HttpProblem {
+fn no_such_video() -> HttpProblem {
     let detail = "this token has no video with this id, or it was evicted for newer ones";
     HttpProblem::new(404, "no_such_film", detail)
 }

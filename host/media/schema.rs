@@ -1,14 +1,9 @@
 //! JSON bodies of the routes.
 
-use std::convert::Infallible;
-
-use axum::extract::FromRequestParts;
-use axum::http::request::Parts;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::queue::VideoStatus;
-use compute_interface::log::Route;
 use compute_interface::schema::{BinarySchema, TaskIdSchema};
 use compute_market::Money;
 use compute_split::tasks::{PartsOutcome, PartsResult};
@@ -23,10 +18,6 @@ use compute_tasks::runs::RunState;
 pub struct VideoBody {
     #[schema(value_type = TaskIdSchema)]
     pub video: String,
-    /// Alias of `video`.
-    #[serde(rename = "film")]
-    #[schema(value_type = TaskIdSchema, deprecated)]
-    pub released_key: String,
     pub state: RunState,
     /// Output format and options.
     pub to: String,
@@ -85,10 +76,6 @@ pub struct VideoBody {
 pub struct VideoPageBody {
     /// The newest first.
     pub videos: Vec<VideoBody>,
-    /// Alias of `videos`.
-    #[serde(rename = "films")]
-    #[schema(deprecated)]
-    pub released_key: Vec<VideoBody>,
     /// Value of `after` for the next page; absent on the last one.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<TaskIdSchema>, nullable = false)]
@@ -107,41 +94,23 @@ pub struct VideoFormSchema {
     video: BinarySchema,
 }
 
-/// Path of the videos as a request spells it. The paths in its response have the same spelling.
-#[derive(Clone, Copy)]
-pub struct Collection(&'static str);
-
-impl<S: Sync> FromRequestParts<S> for Collection {
-    type Rejection = Infallible;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Infallible> {
-        let alias = parts.extensions.get::<Route>();
-        let is_released = alias.is_some_and(|alias| alias.0.starts_with("/v1/films"));
-        Ok(Self(if is_released { "/v1/films" } else { "/v1/videos" }))
-    }
-}
-
-impl Collection {
-    pub fn body(
-        self,
-        VideoStatus { id, known, phase, shortfall, cost }: &VideoStatus,
-    ) -> VideoBody {
+impl VideoBody {
+    pub fn of(VideoStatus { id, known, phase, shortfall, cost }: &VideoStatus) -> Self {
         let task = &known.task;
-        let status = format!("{}/{id}", self.0);
-        let body = VideoBody {
+        let body = Self {
             video: id.to_string(),
-            released_key: id.to_string(),
             to: task.request.clone(),
             source_bytes: task.bytes,
             accepted_unix_ms: task.accepted_ms,
+            status: format!("/v1/videos/{id}"),
             cost: *cost,
-            ..VideoBody::default()
+            ..Self::default()
         };
-        let body = match phase {
-            TaskPhase::Waiting { .. } => VideoBody { reason: shortfall.clone(), ..body },
+        match phase {
+            TaskPhase::Waiting { .. } => Self { reason: shortfall.clone(), ..body },
             TaskPhase::Running { progress } => {
                 let counts = progress.counts();
-                VideoBody {
+                Self {
                     state: RunState::Running,
                     frames: Some(counts.units).filter(|frames| *frames > 0),
                     frames_done: Some(counts.finished),
@@ -150,21 +119,20 @@ impl Collection {
                 }
             }
             TaskPhase::Ended(PartsOutcome::Done(PartsResult { units, output, notes, .. })) => {
-                VideoBody {
+                Self {
                     state: RunState::Done,
                     frames: Some(*units),
-                    output: Some(format!("{status}/output")),
+                    output: Some(format!("/v1/runs/{id}/output")),
                     output_bytes: Some(output.bytes),
-                    proof: Some(format!("{status}/proof")),
+                    proof: Some(format!("/v1/runs/{id}/proof")),
                     notes: Some(notes.clone()).filter(|notes| !notes.is_empty()),
                     ..body
                 }
             }
             TaskPhase::Ended(PartsOutcome::Failed { code, message, .. }) => {
                 let error = TaskErrorBody { code: code.clone(), message: message.clone() };
-                VideoBody { state: RunState::Failed, error: Some(error), ..body }
+                Self { state: RunState::Failed, error: Some(error), ..body }
             }
-        };
-        VideoBody { status, ..body }
+        }
     }
 }

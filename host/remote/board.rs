@@ -76,7 +76,7 @@ fn provider_with(key: &PublicKey, remotes: &Remotes) -> anyhow::Result<ProviderN
     anyhow::bail!("no remote has the signer's key {key}; add the seller with `node remote add`")
 }
 
-/// Returns the name of a seller's lane. A built-in workload gets its own name, not an alias.
+/// Returns the name of a seller's lane. A built-in workload gets its present name.
 fn work_of<'a>(list: &'a PriceList, lane: &'a str) -> &'a str {
     let named = list.lanes.iter().find(|it| it.name == lane && it.guest.weights.is_none());
     named.and_then(|it| built_in(&it.guest.module)).map_or(lane, |workload| workload.name)

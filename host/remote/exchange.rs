@@ -102,7 +102,7 @@ impl SellerSession {
         purchase: Option<&Purchase>,
         stored: &StoredModules,
     ) -> anyhow::Result<Vec<u8>> {
-        let path = format!("/v1/slices/{}/output", encoded_id(proof));
+        let path = format!("/v1/runs/{}/output", encoded_id(proof));
         let bytes_max = usize::try_from(proof.output().bytes)?;
         let job = &RemoteJob { no_cache: false, stream: None, ..job.clone() };
         let (output, order) = match self.get(&path, BYTES, bytes_max).await {

@@ -87,8 +87,7 @@ pub fn of_workload(
     files: Vec<BatchFile>,
     args: &[String],
 ) -> BatchRequest {
-    // The running node may be of an earlier release.
-    let guest = GuestSource::Named(workload.released_name.to_owned());
+    let guest = GuestSource::Named(workload.name.to_owned());
     let args = Binary(args.join("\0").into_bytes());
     BatchRequest { files, guest, args, ..of_module(workload.digest(), workload.name) }
 }

@@ -26,9 +26,7 @@ mod answer;
 mod diff;
 mod profile;
 mod backtrace;
-mod aliases;
 
-pub use self::aliases::check_answer;
 pub use self::answer::AnswerCheck;
 pub use self::backtrace::{
     backtrace_of_job, backtrace_of_proof, has_backtrace, is_backtrace_quick,

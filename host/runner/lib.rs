@@ -67,11 +67,6 @@ pub use self::earnings::{Earnings, Pay};
 use self::members::cluster::DispatchThreads;
 pub use self::members::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
 #[doc(hidden)]
-pub use self::members::cluster::{
-    ClusterAnswer as RemoteAnswer, ClusterAnswerFuture as RemoteAnswerFuture,
-    ClusterRun as RemoteRun, ClusterRunner as RemoteRunner,
-};
-#[doc(hidden)]
 pub use self::members::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
 #[doc(hidden)]
 pub use self::members::withdrawal::StoredResults;
@@ -84,8 +79,6 @@ pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
 pub use self::proof_store::{RunMark, RunNote};
 use self::proof_writer::ProofWriter;
 use self::single_flight::{Follower, SingleFlight};
-#[doc(hidden)]
-pub use self::streaming_run::StreamingRun as HeardRun;
 pub use self::streaming_run::{RunPart, StreamingRun};
 use self::threads::SliceThreads;
 pub use self::threads::ThreadsError;

@@ -387,11 +387,6 @@ impl ProofStore {
     }
 }
 
-impl Drop for ProofStore {
-    /// Does nothing. The trait is a part of the released interface.
-    fn drop(&mut self) {}
-}
-
 /// Returns the tenant's newest readable proof whose sequence number is below `before`.
 fn newest_before(
     tree: &RecordTree,

@@ -104,11 +104,6 @@ impl StreamingRun {
 }
 
 impl WorkloadRunner {
-    #[doc(hidden)]
-    pub fn run_heard(&self, request: RunRequest) -> StreamingRun {
-        self.run_streaming(request)
-    }
-
     /// Runs like [`WorkloadRunner::run_for_output`], and streams the output. Only a guest on this
     /// machine is streamed; any other output comes as a whole.
     pub fn run_streaming(&self, request: RunRequest) -> StreamingRun {

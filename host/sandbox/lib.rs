@@ -155,14 +155,6 @@ pub use self::text::to_binary;
 pub use self::threads::{GUEST_STACK_BYTES, enter_guest_pool, with_guest_stack};
 pub use self::worker::confine::{Confinement, deny_changes};
 
-// Aliases that released programs use.
-#[doc(hidden)]
-pub use self::{
-    STREAMED_BYTES_MAX as HEARD_BYTES_MAX, matmul as product, to_binary as binary_form,
-};
-#[doc(hidden)]
-pub use compute_world::format::{ModuleFormat as ModuleForm, format_of as form_of};
-
 /// The parts by which the node examines a guest for its author.
 #[doc(hidden)]
 pub mod examine {
@@ -200,13 +192,4 @@ pub mod process {
 }
 
 /// The ways to raise the limits of a run, for messages.
-pub mod remedies {
-    pub use compute_world::remedies::*;
-
-    #[doc(hidden)]
-    #[deprecated]
-    pub const OUTPUT: &str = "`limits.output_bytes` in config.toml raises it";
-    #[doc(hidden)]
-    #[deprecated]
-    pub const LOG: &str = "`limits.log_bytes` in config.toml raises it";
-}
+pub use compute_world::remedies;

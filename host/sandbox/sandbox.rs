@@ -191,15 +191,4 @@ impl Sandbox {
             }
         }
     }
-
-    /// Alias of [`Sandbox::run_streaming`] that released programs use.
-    #[doc(hidden)]
-    pub fn run_heard(
-        &self,
-        program: &Program,
-        invocation: Invocation,
-        listener: Option<OutputListener>,
-    ) -> Result<Execution, SandboxError> {
-        self.run_streaming(program, invocation, listener)
-    }
 }

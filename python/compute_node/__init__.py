@@ -23,12 +23,10 @@ if TYPE_CHECKING:
     from .split_result import SplitResult
     from .splits import SplitTask
     from .tasks import Run, Task
-    from .videos import Film, NewFilm, NewVideo, Video
+    from .videos import NewVideo, Video
 else:
     # The module of each type that needs the HTTP client.
     CLIENT = {
-        "Film": "videos",
-        "NewFilm": "videos",
         "NewVideo": "videos",
         "Node": "node",
         "PythonResult": "sessions",
@@ -52,11 +50,9 @@ __all__ = [
     "Checked",
     "ComputeError",
     "FalseResponse",
-    "Film",
     "GuestFailed",
     "InvalidProof",
     "MapFailed",
-    "NewFilm",
     "NewVideo",
     "Node",
     "NodeError",

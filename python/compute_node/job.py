@@ -17,7 +17,7 @@ from .sources import Body, Source, Upload, opener
 # Guests that come with the node. Any other name is that of a stored module.
 # Names that always select a built-in workload. `image`, `audio` and the others are sent as modules,
 # so that a stored module of that name takes precedence.
-WORKLOADS = ("transcode", "inference", "media", "sound", "onnx")
+WORKLOADS = ("transcode", "inference", "onnx")
 
 
 Argument = Union[str, bytes, "os.PathLike[str]"]

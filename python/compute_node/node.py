@@ -310,12 +310,6 @@ class Node:
         """Returns the video with this id. Only the signer and the output can be checked."""
         return Video(self._peer, id)
 
-    def convert_film(self, film: Source, to: str) -> Video:
-        """Alias of `convert_video`."""
-        return self.convert_video(film, to)
-
-    film = video
-
     def balance(self) -> Decimal:
         """Returns the balance of the token's account."""
         return Decimal(json.loads(self._connection.read("GET", "/v1/account"))["balance"])

@@ -29,7 +29,7 @@ NUMBERS = {
     "memory_bytes": "job.limits.memory_bytes",
 }
 # Workloads that write one file for each argument, in the format with which it begins.
-CONVERTERS = ("image", "audio", "media", "sound")
+CONVERTERS = ("image", "audio")
 
 
 @dataclass(frozen=True)

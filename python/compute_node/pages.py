@@ -23,7 +23,7 @@ def list_runs(connection: Connection, params: Params) -> Iterator[Run]:
     former: list[Run] = []
     idle_pages = 0
     for _ in range(PAGES_MAX):
-        text = connection.read("GET", "/v1/slices", params=[*params, *after])
+        text = connection.read("GET", "/v1/runs", params=[("kind", "slice"), *params, *after])
         with reading_response():
             page = json.loads(text)
             runs = [Run.from_json(run) for run in page["runs"]]

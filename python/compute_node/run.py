@@ -58,7 +58,7 @@ class Result:
         """The end of the guest's log, as the node has stored it; it is fetched at the first use."""
         # Before Python 3.12, `cached_property` has a lock, which a `fork` can leave held.
         if "log" not in vars(self):
-            path = f"/v1/slices/{quote(self._slice_id, safe='')}/log"
+            path = f"/v1/runs/{quote(self._slice_id, safe='')}/log"
             vars(self)["log"] = self._connection.read("GET", path).decode()
         return str(vars(self)["log"])
 

@@ -14,8 +14,6 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
-from .aliases import UNSET, peer_of, require
-from .connection import Connection
 from .errors import ComputeError
 from .job import Job
 from .peer import Peer
@@ -62,16 +60,12 @@ class Session:
 
     def __init__(
         self,
-        peer: Peer | Connection = UNSET,
-        runtime: Mapping[str, Any] | str = UNSET,
-        files: Mapping[str, Source] = UNSET,
-        job: Job = UNSET,
+        peer: Peer,
+        runtime: Mapping[str, Any] | str,
+        files: Mapping[str, Source],
+        job: Job,
         variables: bool = False,
-        *,
-        connection: Connection | None = None,
     ) -> None:
-        peer = peer_of(peer, connection)
-        require(runtime=runtime, files=files, job=job)
         if isinstance(runtime, str):
             name, runtime = runtime, peer.runtime(runtime)
             check_choice(name, runtime)

@@ -9,8 +9,6 @@ from dataclasses import dataclass, fields, replace
 from typing import Any
 from urllib.parse import quote
 
-from .aliases import UNSET, peer_of, require
-from .connection import Connection
 from .errors import GuestFailed, NodeError, reading_response
 from .order import Order
 from .peer import Peer
@@ -56,16 +54,7 @@ class Run:
 class Task:
     """A task of a node. `Node.task` returns it by its id."""
 
-    def __init__(
-        self,
-        peer: Peer | Connection = UNSET,
-        id: str = UNSET,
-        order: Order | None = None,
-        *,
-        connection: Connection | None = None,
-    ) -> None:
-        peer = peer_of(peer, connection)
-        require(id=id)
+    def __init__(self, peer: Peer, id: str, order: Order | None = None) -> None:
         self.id = quote(id, safe="")
         self._peer = peer
         self._connection = peer.connection
@@ -86,8 +75,6 @@ class Task:
         """Submits a failed task once more, also with other limits, and returns the new one."""
         order = None if self._order is None else retried(self._peer, self._order, gas)
         return Task(self._peer, resubmit(self._peer, f"/v1/slices/{self.id}", gas, timeout), order)
-
-    again = retry
 
     def events(self) -> Iterator[dict[str, Any]]:
         """Yields the status at each change, up to the end of the task."""
@@ -134,7 +121,7 @@ class Task:
             stated = Stated(proof, status["outcome"], status.get("cost"))
 
         def attempt() -> Result:
-            with self._connection.open("GET", f"/v1/slices/{self.id}/output") as response:
+            with self._connection.open("GET", f"/v1/runs/{self.id}/output") as response:
                 return receive_result(self._peer, self._order, stated, response, out)
 
         return replace(self._connection.repeat(attempt), _slice_id=self.id, cost=None)

@@ -9,8 +9,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import cast
 
-from .aliases import UNSET, peer_of, require
-from .connection import Connection
 from .errors import reading_response
 from .job import Job, Policy, given, parameters
 from .order import Order, accept
@@ -76,16 +74,7 @@ class Video(PartsTask):
     soon as it is known.
     """
 
-    def __init__(
-        self,
-        peer: Peer | Connection = UNSET,
-        id: str = UNSET,
-        order: VideoOrder | None = None,
-        *,
-        connection: Connection | None = None,
-    ) -> None:
-        peer = peer_of(peer, connection)
-        require(id=id)
+    def __init__(self, peer: Peer, id: str, order: VideoOrder | None = None) -> None:
         super().__init__(peer, "videos", id)
         self._order = order
 
@@ -98,7 +87,7 @@ class Video(PartsTask):
         """
         refuse_url(out)
         status = self._done()
-        signed = self._connection.read("GET", f"/v1/videos/{self.id}/proof")
+        signed = self._connection.read("GET", f"/v1/runs/{self.id}/proof")
         with reading_response():
             proof = VideoProof(signed)
         order = self._order
@@ -109,7 +98,7 @@ class Video(PartsTask):
             accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
 
         def attempt() -> NewVideo:
-            with self._connection.open("GET", f"/v1/videos/{self.id}/output") as response:
+            with self._connection.open("GET", f"/v1/runs/{self.id}/output") as response:
                 path, content = receive(response, out, proof.output_bytes, check)
                 return NewVideo(proof.frames, status.get("notes", []), path, signed, content)
 
@@ -118,8 +107,3 @@ class Video(PartsTask):
             with replace_file(f"{video.path}.proof") as file:
                 file.write(signed)
         return video
-
-
-# Released names.
-Film = Video
-NewFilm = NewVideo

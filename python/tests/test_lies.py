@@ -56,7 +56,7 @@ def in_proof(change: Callable[[bytes], bytes]) -> list[Lie]:
 
 
 def in_output(change: Callable[[bytes], bytes]) -> Lie:
-    return in_body("/v1/slices", lambda body: change(body) if body == TEXT else body)
+    return in_body("/v1/", lambda body: change(body) if body == TEXT else body)
 
 
 def in_container(old: bytes, new: bytes) -> Callable[[bytes], bytes]:
@@ -153,7 +153,7 @@ class LieTest(NodeTest):
         for guest in add(), "mine":
             call = partial(self.client.run, guest, TEXT)
             self.assert_rejected(call, "the module", in_request(guest, "echo"))
-        for guest in "module=image", "workload=media", "workload=transcode":
+        for guest in "module=image", "workload=onnx", "workload=transcode":
             call = partial(self.client.run, guest.partition("=")[2], TEXT)
             self.assert_rejected(call, "the module", in_request(guest, "module=echo"))
         for module in ECHO, GUESTS / "sort-lines-c.wasm":
@@ -291,7 +291,7 @@ class LieTest(NodeTest):
 
         def count_pages(page: Callable[[int], object]) -> int:
             numbers = itertools.count()
-            endless = in_body("slices", lambda _: json.dumps(page(next(numbers))).encode())
+            endless = in_body("runs", lambda _: json.dumps(page(next(numbers))).encode())
             with self.proxy.lying(in_request("after=", "id="), endless):
                 self.assertRaisesRegex(NodeError, "does not end", list, self.client.runs())
             return next(numbers)

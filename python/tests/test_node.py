@@ -137,7 +137,7 @@ class RunTest(NodeTest):
         ours = set(job.Job.__annotations__) - {"args", "assets"} | {"arg", "asset_name"}
         self.assertEqual(ours, names - {"module", "workload", "fail"})
         workloads = api["components"]["schemas"]["ReferenceWorkload"]["enum"]
-        self.assertLessEqual(set(job.WORKLOADS) - {"media", "sound"}, set(workloads))
+        self.assertLessEqual(set(job.WORKLOADS), set(workloads))
 
     def test_an_output_file_is_whole_or_untouched(self) -> None:
         file = self.here / "output"
@@ -232,8 +232,8 @@ class RunTest(NodeTest):
 
     def test_the_list_has_the_filters_and_fields_of_the_api(self) -> None:
         api = json.loads((VECTORS / "openapi.json").read_text())
-        request = api["paths"]["/v1/slices"]["get"]
-        names = {each["name"] for each in request["parameters"]} - {"max", "after"}
+        request = api["paths"]["/v1/runs"]["get"]
+        names = {each["name"] for each in request["parameters"]} - {"max", "after", "kind"}
         self.assertEqual(set(Node.runs.__annotations__) - {"return"}, names)
         fields = api["components"]["schemas"]["RunSummary"]["properties"]
         self.assertEqual(set(Run.__annotations__), set(fields))

@@ -96,3 +96,23 @@ fn a_member_needs_no_certificates_of_the_system() {
     let _member = Member::start_with(Workplace::new(), &access, &nowhere);
     wait_for_members(&node, 1);
 }
+
+#[test]
+fn an_invitation_expires_after_its_time() {
+    let here = Workplace::new();
+    here.run("cluster init lab --server nats://127.0.0.1:4222").output();
+    let hours_left = |options: &str| {
+        here.run(&format!("cluster invite lab anna {options}")).output();
+        let access = std::fs::read(here.path("lab/anna.access")).unwrap();
+        let access: serde_json::Value = serde_json::from_slice(&access).unwrap();
+        let claims = access["login"]["jwt"].as_str().unwrap().split('.').nth(1).unwrap();
+        let claims = data_encoding::BASE64URL_NOPAD.decode(claims.as_bytes()).unwrap();
+        let claims: serde_json::Value = serde_json::from_slice(&claims).unwrap();
+        let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
+        (claims["exp"].as_u64().unwrap() - now).div_ceil(3600)
+    };
+    assert_eq!(["", "--expires 12h"].map(hours_left), [90 * 24, 12]);
+    for time in ["0s", "3651d"] {
+        here.run(&format!("cluster invite lab anna --expires {time}")).is_error("from 1s to 3650d");
+    }
+}

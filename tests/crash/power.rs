@@ -161,7 +161,7 @@ impl<'a> Victim<'a> {
     fn start(here: &'a Workplace, disk: &'a Disk<'a>) -> Self {
         let (mut authorizations, mut config) = (Vec::new(), String::new());
         for number in 0..SENDERS {
-            let made = here.run(&format!("token new sender-{number} --right run")).output();
+            let made = here.run(&format!("token new sender-{number} --permission run")).output();
             let (secret, lines) = made.split_once("\n\n").unwrap();
             authorizations.push(format!("Bearer {secret}"));
             config += lines;

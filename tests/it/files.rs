@@ -162,7 +162,8 @@ fn files_outside_of_an_empty_output_are_named() {
     let ran = here.run("compute run --module report.wat --output-from tree --out out data");
     assert_eq!(ran.code, 0, "{ran:?}");
     assert!(ran.stderr.contains("`--output-from file:/report.csv` takes this file"), "{ran:?}");
-    here.run("compute run --module report.wat --output file:/report.csv --out out data").output();
+    here.run("compute run --module report.wat --output-from file:/report.csv --out out data")
+        .output();
     assert_eq!(fs::read(here.path("out/data.output")).unwrap(), b"a,b\n");
 }
 

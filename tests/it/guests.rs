@@ -221,10 +221,10 @@ fn the_tutorial_shows_the_source_of_the_built_guest() {
 fn a_module_that_comes_with_the_program_has_a_name() {
     let here = Workplace::new();
     let exported = |digest| format!("{digest}  x.wasm\n");
-    here.run("compute module export media x.wasm").is(0, &exported(IMAGE.digest()), "");
-    assert_eq!(here.run("compute module remove media").code, 2);
+    here.run("compute module export image x.wasm").is(0, &exported(IMAGE.digest()), "");
+    assert_eq!(here.run("compute module remove image").code, 2);
     // A stored module of this name takes precedence.
     here.file("one.wat", text("one"));
-    here.run("compute module add one.wat --name media").output();
-    here.run("compute module export media x.wasm").is(0, &exported(digest("one")), "");
+    here.run("compute module add one.wat --name image").output();
+    here.run("compute module export image x.wasm").is(0, &exported(digest("one")), "");
 }

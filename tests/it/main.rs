@@ -1,7 +1,6 @@
 //! Integration tests: of the real binary as a user starts it, and of the library as a program uses
 //! it.
 
-mod aliases;
 mod assets;
 mod audio;
 mod bad_input;

@@ -14,7 +14,7 @@ use serde_json::Value;
 
 use crate::support::fixtures::COPY;
 use crate::support::seller::{Seller, money};
-use crate::support::{TestNode, root, wait_until};
+use crate::support::{TestNode, file_of_run, root, wait_until};
 
 const RUN: &str = "POST /v1/slices?module=copy";
 
@@ -127,7 +127,8 @@ fn the_proof_of_a_video_explains_all_its_charges() {
     let (seller, headers) =
         (Seller { node: seller.node.kill_and_restart(), ..seller }, [("authorization", &*bearer)]);
     assert_eq!(seller.node.finished_task(&headers, &path)["state"], "done");
-    here.file("proofs/video.proof", seller.send(&format!("GET {path}/proof"), &[], "").body);
+    let proof = seller.send(&format!("GET {}", file_of_run(&path, "proof")), &[], "");
+    here.file("proofs/video.proof", proof.body);
     here.file("may", seller.send("GET /v1/account/statement", &[], "").body);
     let audit = here.run("account statement check may --proofs proofs --json").json().remove(0);
     assert_eq!(audit["totals"].as_object().unwrap().len(), 2, "no job is paid twice: {audit}");

@@ -176,7 +176,7 @@ fn a_token_cannot_tell_that_another_stored_a_prompt() {
         let id = &request_as(&node, token, line, body.to_string().as_bytes()).headers["slice-id"];
         let for_admin = get_as(&node, "me", &format!("/runs/{id}/output?token={token}"));
         assert_eq!(for_admin.status(), if store { 200 } else { 410 });
-        [format!("/v1/slices/{id}/input"), format!("/runs/{id}")]
+        [format!("/v1/runs/{id}/input"), format!("/runs/{id}")]
             .map(|path| get_as(&node, token, &path).text().contains("A secret"))
     };
     assert_eq!(shows_prompt("alice", true), [true; 2]);
@@ -189,7 +189,7 @@ fn only_a_stored_completion_outlives_a_restart() {
     here.node(["compute", "model", "add", alphabet(&here).to_str().unwrap()]).output();
     let node = TestNode::start_in(&here);
     let [stored, unstored] = [json!({}), json!({ "store": false, "max_tokens": 3 })]
-        .map(|more| format!("/v1/slices/{}/output", chat(&node, &more).headers["slice-id"]));
+        .map(|more| format!("/v1/runs/{}/output", chat(&node, &more).headers["slice-id"]));
     let node = node.restart();
     assert!(node.get(&stored).text().contains(ALPHABET));
     node.get(&unstored).is_error(410, "output_gone");
@@ -219,12 +219,12 @@ fn a_conversation_has_a_completion_with_a_proof() {
     let buyer = Workplace::new();
     buyer.file("chat.proof", node.get(&format!("/v1/proofs/{id}")).text());
     for part in ["input", "output"] {
-        buyer.file(format!("chat.{part}"), node.get(&format!("/v1/slices/{id}/{part}")).text());
+        buyer.file(format!("chat.{part}"), node.get(&format!("/v1/runs/{id}/{part}")).text());
     }
     let verify = format!("compute verify chat.proof chat.input --model {}", folder.display());
     buyer.run(&format!("{verify} --arg output=json")).is(0, "agree\n", "");
     let unstored = chat(&node, &json!({ "store": false, "seed": 7 })).headers["slice-id"].clone();
-    node.get(&format!("/v1/slices/{unstored}/input")).is_error(410, "input_gone");
+    node.get(&format!("/v1/runs/{unstored}/input")).is_error(410, "input_gone");
 
     let streamed = chat(&node, &json!({ "stream": true, "stop": "xyz", "max_tokens": 99 }));
     assert_eq!(streamed.headers["content-type"], "text/event-stream");

@@ -47,7 +47,7 @@ fn the_pod_of_the_manifest_starts_and_is_replaced() {
     assert!(documented.contains(&format!("tls_key = \"{tls}/tls.key\"")), "{tls}");
 
     let here = Workplace::new();
-    let created = here.run("token new alice --right run").output();
+    let created = here.run("token new alice --permission run").output();
     let token = &created[created.find("[tokens").unwrap()..];
     let volume = here.path("node-data");
     let files = here.path("tls");

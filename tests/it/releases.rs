@@ -9,7 +9,7 @@ use std::process::Command;
 
 use compute_host::prices::{Lane, Settings, SharedBoard};
 
-use crate::support::{TestNode, Workplace, root};
+use crate::support::{TestNode, Workplace, file_of_run, root};
 
 /// Time shortly after the last offer in the archive of a commit. Offers count for 60 hours.
 const OFFERED_MS: [(&str, u64); 10] = [
@@ -206,7 +206,7 @@ fn a_trade_of_f98a293d_goes_on() {
     let here = written_by("f98a293d-market");
     let read = |name: &str| std::fs::read_to_string(here.path(name)).unwrap();
     let buyer = |line: &str| printed(&here, &format!("--data-dir buyer {line}"));
-    let check = format!("account statement check --proofs bought --key {}", read("key"));
+    let check = format!("account statement check --proofs bought --signer {}", read("key"));
     let balances = printed(&here, "account list --json");
     assert!(balances.contains(read("balance").trim()), "{balances}");
     buyer(&format!("{check} first.statement --inputs in"));
@@ -228,9 +228,9 @@ fn data_of_37d1d10b_opens_whole() {
     let node = opened_whole("37d1d10b", tasks);
     assert_has_proof(&node);
     assert_eq!(node.get("/v1/models/tongue").json()["id"], "tongue");
-    let video = "/v1/films/9b64fd8dc21b29a85c285a29faac627f";
+    let video = "/v1/videos/9b64fd8dc21b29a85c285a29faac627f";
     assert_eq!(node.finished_task(&[], video)["state"], "done");
-    assert!(node.get(&format!("{video}/output")).body.starts_with(b"\x1a\x45\xdf\xa3"));
+    assert!(node.get(&file_of_run(video, "output")).body.starts_with(b"\x1a\x45\xdf\xa3"));
 }
 
 #[test]
@@ -367,4 +367,12 @@ fn the_last_commands_of_0_6_0_keep_their_proofs_and_files() {
         let ran = here.run("run hi.wat a b --out out --json").json();
         assert_eq!([&ran[0]["source"], &ran[1]["source"]], ["run", "store"]);
     }
+}
+
+#[test]
+fn a_lane_in_a_config_may_have_the_first_name_of_its_workload() {
+    let prices = "default = { run = '1', gas = '1', bytes = '1' }, media = { gas = '2' }";
+    let node = TestNode::with_config(&format!("[market]\nunit = 'EUR'\nprices = {{ {prices} }}"));
+    let list = node.get("/v1/price-list").text();
+    assert!(list.contains(&compute_host::job::IMAGE.digest().to_string()), "{list}");
 }

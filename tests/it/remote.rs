@@ -49,8 +49,9 @@ impl Trade {
 
     fn of(buyer: Workplace, name: &str, config: &str) -> Self {
         let node = TestNode::with_config(config);
-        let token =
-            node.here.run("token new shop --right run --right upload --account shop --save");
+        let token = node
+            .here
+            .run("token new shop --permission run --permission upload --account shop --save");
         buyer.file(format!("{name}.token"), token.stdout);
         let trade = Self { node, buyer };
         trade.add(name, &trade.node.url(), &trade.node.here.public_key());

@@ -79,7 +79,7 @@ fn busy_node() -> (TestNode, Vec<String>) {
 }
 
 fn list(node: &TestNode, query: &str) -> Vec<Value> {
-    let response = node.get(&format!("/v1/slices?{query}"));
+    let response = node.get(&format!("/v1/runs?kind=slice&{query}"));
     assert_eq!(response.status(), 200, "{query}: {}", response.text());
     response.json()["runs"].as_array().unwrap().clone()
 }
@@ -129,7 +129,7 @@ fn tasks_and_runs_are_one_list() {
     }
     let (mut paged, mut after) = (Vec::new(), String::new());
     loop {
-        let page = node.get(&format!("/v1/slices?max=2{after}")).json();
+        let page = node.get(&format!("/v1/runs?kind=slice&max=2{after}")).json();
         let runs = page["runs"].as_array().unwrap();
         assert!(runs.len() <= 2);
         paged.extend(runs.clone());
@@ -140,11 +140,11 @@ fn tasks_and_runs_are_one_list() {
     for (query, status) in
         [("module=none", 404), ("max=0", 422), ("after=x", 422), ("stat=done", 422)]
     {
-        assert_eq!(node.get(&format!("/v1/slices?{query}")).status(), status, "{query}");
+        assert_eq!(node.get(&format!("/v1/runs?kind=slice&{query}")).status(), status, "{query}");
     }
-    let log = node.get("/v1/slices/one/log");
+    let log = node.get("/v1/runs/one/log");
     assert_eq!((log.status(), &*log.text()), (200, "no such column\n"));
-    assert_eq!(node.get("/v1/slices/two/output").status(), 200);
+    assert_eq!(node.get("/v1/runs/two/output").status(), 200);
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn the_log_of_a_success_outlives_a_restart() {
     let node = TestNode::start();
     node.add_module("talking", FAILING.replace("i32.const 3)", "i32.const 0)"));
     assert_eq!(node.post("/v1/slices?module=talking&id=one", b"1").status(), 200);
-    let log = node.restart().get("/v1/slices/one/log");
+    let log = node.restart().get("/v1/runs/one/log");
     assert_eq!((log.status(), &*log.text()), (200, "no such column\n"));
 }
 
@@ -214,4 +214,13 @@ fn a_failure_has_the_code_of_the_guest() {
     assert_eq!(failed.status(), 422, "{}", failed.text());
     let problem = failed.json();
     assert_eq!((&problem["detail"], &problem["failure"]), (&json!("no such column"), &json!(3)));
+}
+
+#[test]
+fn a_workload_has_the_name_that_users_type() {
+    let node = TestNode::start();
+    let task = node.submit(&[], "workload=image&arg=png", b"no image");
+    assert_eq!(node.finished_task(&[], &task)["workload"], "image");
+    assert_eq!(node.get("/v1/runs").json()["runs"][0]["module"], "image");
+    assert!(node.get("/metrics").text().contains(r#"name="image""#));
 }

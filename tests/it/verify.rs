@@ -20,8 +20,8 @@ use compute_host::sandbox::{
     SandboxError, meter,
 };
 use compute_host::verify::{
-    Case, DiffSide, Difference, GuestModule, Matrix, NamedGuest, RunCount, SliceSource, Verifier,
-    diff,
+    DiffSide, Difference, GuestModule, JobInputs, Matrix, NamedGuest, RunCount, SliceSource,
+    Verifier, diff,
 };
 use serde_json::json;
 
@@ -195,10 +195,10 @@ fn verifying_a_proof_gives_one_of_four_verdicts() {
     );
 }
 
-fn case(slice: &[u8]) -> Case {
+fn case(slice: &[u8]) -> JobInputs {
     let limits = Limits { gas: 1_000_000_000, memory_bytes: 1 << 20, ..Limits::DEFAULT };
     let settings = RunSettings { limits, ..RunSettings::default() };
-    Case { slice: SliceSource::Bytes(slice.into()), settings, timeout_ms: None }
+    JobInputs { slice: SliceSource::Bytes(slice.into()), settings, timeout_ms: None }
 }
 
 fn metered(wat: &str) -> Arc<[u8]> {

@@ -50,7 +50,7 @@ def use_from_python(url: str, folder: Path) -> None:
         time.sleep(0.05)
         task = show.sync(task.task, client=client)
     assert (task.outcome, task.output_bytes) == ("done", 0), task
-    listed = module("api.slices.list_runs").sync(client=client)
+    listed = module("api.slices.list_all_runs").sync(client=client)
     assert [listed_run.task or None for listed_run in listed.runs] == [task.task, None], listed
 
 

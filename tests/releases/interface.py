@@ -6,7 +6,6 @@ with their parameters and answers, config keys, metrics, exit codes, `--json` ke
     interface.py NODE RELEASE.interface...     names all that the node lacks of a release; then the exit code is 1
 """
 
-import functools
 import json
 import re
 import subprocess
@@ -23,9 +22,6 @@ from outputs import outputs
 
 METHODS = ("get", "post", "put", "delete", "patch", "head")
 MODULE = b'(module (memory (export "memory") 1) (func (export "run") (result i32) (i32.const 0)))'
-# Released names that the OpenAPI description leaves out, with their standard names.
-# tests/it/aliases.rs uses each of them.
-ALIASES = {"/v1/films": "/v1/videos", "/again": "/retry"}
 TYPE = {"Content-Type": "text/plain"}
 
 
@@ -101,51 +97,13 @@ def javascript_names() -> Iterator[str]:
                 yield f"javascript {file} {name}.{member}"
 
 
-@functools.cache
-def accepts(node: Path, item: str) -> bool:
-    """Whether the node accepts an item of a release that it does not list, such as an alias."""
-    kind, _, rest = item.partition(" ")
-    if kind == "command":
-        return has_command(node, tuple(rest.split()))
-    if kind == "option":
-        *words, option = rest.split()
-        return has_option(node, tuple(words), option)
-    return kind == "config" and has_config_key(node, rest)
-
-
-@functools.cache
-def ask_help(node: Path, words: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
-    return subprocess.run([node, *words, "--help"], capture_output=True, text=True)
-
-
-def has_command(node: Path, words: tuple[str, ...]) -> bool:
-    """Whether the last word has a help page of its own, and is not just an argument of the others."""
-    page = ask_help(node, words)
-    return page.returncode == 0 and page.stdout != ask_help(node, words[:-1]).stdout
-
-
-def has_option(node: Path, words: tuple[str, ...], option: str) -> bool:
-    """Whether a command knows the option. It must refuse an invented one, or else that says nothing."""
-
-    def is_unknown(name: str) -> bool:
-        return f"unexpected argument '{name}'" in ask_help(node, (*words, f"{name}=1")).stderr
-
-    return has_command(node, words) and is_unknown("--invented") and not is_unknown(option)
-
-
-def has_config_key(node: Path, setting: str) -> bool:
-    """Whether the config may have the key of a release, which may be without effect."""
-    table, _, line = setting.partition(" ")
+def has_config_key(node: Path, item: str) -> bool:
+    """Whether the config may have the key of a release, whose default may have changed."""
+    _, table, line = item.split(" ", 2)
     with tempfile.TemporaryDirectory() as directory:
         (Path(directory) / "config.toml").write_text(f"[{table}]\n{line}\n")
         command = [str(node), "--data-dir", directory, "compute", "module", "list"]
         return subprocess.run(command, capture_output=True).returncode == 0
-
-
-def standard(item: str) -> str:
-    for alias, name in ALIASES.items():
-        item = item.replace(alias, name)
-    return item
 
 
 def interface(node: Node) -> set[str]:
@@ -175,7 +133,7 @@ def main() -> None:
         for release in map(Path, sys.argv[2:]):
             promised = release.read_text().splitlines()
             for item in promised:
-                is_kept = item in items or standard(item) in items or accepts(node.program, item)
+                is_kept = item in items or (item.startswith("config ") and has_config_key(node.program, item))
                 node.expect(is_kept, f"missing since {release.stem}: {item}")
             print(f"checked {len(promised)} items of {release.stem}")
 

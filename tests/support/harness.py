@@ -139,7 +139,7 @@ class Converter(Node):
     def try_convert(self, arguments: list[str], *files: Path) -> "subprocess.CompletedProcess[str]":
         options = [f"--arg={argument}" for argument in arguments]
         if len(arguments) > 1:
-            options.append("--output=tree")
+            options.append("--output-from=tree")
         return self.run("compute", "run", "--workload", self.workload, *options, "--out", "out", *files)
 
     def convert(self, argument: str, *files: Path) -> list[Path]:

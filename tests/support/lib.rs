@@ -17,7 +17,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 pub use self::http::Message;
-pub use self::node::TestNode;
+pub use self::node::{TestNode, file_of_run};
 pub use self::port::reserve_port;
 pub use self::program::{plain_node, precompiled_node};
 pub use self::require::require;

@@ -232,3 +232,8 @@ pub fn listening(line: &str) -> Option<SocketAddr> {
     let address = url.split_once("://")?.1.split('"').next()?;
     address.trim().parse().ok()
 }
+
+/// Returns the path of a run's file, for the path of the status of its task or video.
+pub fn file_of_run(status: &str, file: &str) -> String {
+    format!("/v1/runs/{}/{file}", status.rsplit('/').next().unwrap())
+}

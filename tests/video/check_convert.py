@@ -288,14 +288,14 @@ def check_proof(node: VideoNode, video: Path) -> None:
     verify = ["verify", f"proved/{new.name}.proof", video.name]
     for options, expected in [
         ([], "agree: ran split, audio, concatenation and all 6 segments"),
-        (["--parts", "1"], "agree: ran split, audio and concatenation again"),
+        (["--segments", "1"], "agree: ran split, audio and concatenation again"),
     ]:
         checked = node.compute(*verify, *options)
         node.expect(checked.stdout.startswith(expected), f"{options}: {checked.stdout}{checked.stderr}")
     true = new.read_bytes()
     for name, at in (("a frame", len(true) // 2), ("the header", 60)):
         new.write_bytes(true[:at] + bytes([true[at] ^ 1]) + true[at + 1 :])
-        checked = node.compute(*verify, "--parts", "1")
+        checked = node.compute(*verify, "--segments", "1")
         node.expect(checked.returncode == 1, f"another {name} is not noticed: {checked.stdout}{checked.stderr}")
     new.write_bytes(true)
     for name, options in (("other.mp4", "-metadata title=other"), ("shorter.mp4", "-t 2")):

@@ -14,7 +14,7 @@ const COMMANDS_INTRODUCTION: &str = "\
 # Commands
 
 This page is generated from the texts that `node help` prints. The options of a command also apply
-to the commands below it. Former spellings are [aliases](../aliases.md).";
+to the commands below it.";
 
 const SETTINGS_INTRODUCTION: &str = "\
 # Settings

@@ -59,7 +59,7 @@ pub struct NewToken {
     /// The name of the token: 1 to 64 of a-z, 0-9, `.`, `_` and `-`
     name: Tenant,
     /// A permission of the token: upload, run, price, courier, send, metrics or admin
-    #[arg(long = "permission", alias = "right", value_name = "NAME", required = true)]
+    #[arg(long = "permission", value_name = "NAME", required = true)]
     permissions: Vec<Permission>,
     /// The account that pays for the token's runs, if the node charges
     #[arg(long, value_name = "NAME", value_parser = account_name)]
@@ -135,7 +135,6 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let text = if json {
         let mut object = object(name, &entry);
         (object["secret"], object["hash"]) = (json!(secret.as_str()), json!(entry.hash));
-        object["rights"] = json!(entry.permissions);
         format!("{object}\n")
     } else if save {
         format!("{}\n", secret.as_str())

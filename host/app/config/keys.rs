@@ -67,8 +67,8 @@ const TOKENS: &str = "tokens";
 const TOKEN_KEYS: &[&str] =
     &["hash", "permissions", "requests_per_second", "policy", "account", "expires"];
 
-/// Released names of tables and keys, each with its standard name.
-const ALIASES: [(&str, &str); 2] = [("films", "videos"), ("rights", "permissions")];
+/// Names of tables and keys in a stored config, each with its present name.
+const STORED_NAMES: [(&str, &str); 2] = [("films", "videos"), ("rights", "permissions")];
 
 /// Former keys of the gate's table. They are accepted, and have no effect.
 const FORMER_GATE_KEYS: [&str; 10] = [
@@ -90,7 +90,7 @@ pub fn keys() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
 }
 
 fn standard(name: &str) -> &str {
-    ALIASES.iter().find(|(alias, _)| *alias == name).map_or(name, |(_, standard)| standard)
+    STORED_NAMES.iter().find(|(stored, _)| *stored == name).map_or(name, |(_, standard)| standard)
 }
 
 /// Refuses unknown keys.

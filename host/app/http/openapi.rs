@@ -23,7 +23,7 @@ use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityScheme};
 use utoipa::openapi::{self, Content, Header, Object, Ref, RefOr, Type};
 use utoipa::{Modify, OpenApi, ToSchema as _};
 
-use super::{aliases, probes};
+use super::probes;
 
 #[derive(OpenApi)]
 #[openapi(
@@ -52,7 +52,6 @@ static TEXT: LazyLock<String> = LazyLock::new(|| {
     for subject in slices.into_iter().chain(others).chain(market).chain([AgentService::openapi()]) {
         api.merge(subject);
     }
-    aliases::describe(&mut api);
     SharedParts.modify(&mut api);
     let text = api.to_pretty_json().expect("all keys are texts");
     // Doc comments are wrapped, and descriptions are not.

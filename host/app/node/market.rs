@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
-use compute_jobs::job::{Workload, successor_of};
+use compute_jobs::job::{Workload, present_name, successor_of};
 use compute_jobs::modules::ModuleKey;
 use compute_market::{Account, LaneGuest, MarketTerms, PriceSource};
 
@@ -55,7 +55,7 @@ impl DataDir {
 
     /// Resolves a lane to a built-in workload, a stored model, a module of the owner, or a digest.
     pub(super) fn lane_guest(&self, config: &Config, name: &str) -> Option<LaneGuest> {
-        if let Some(workload) = Workload::named(name) {
+        if let Some(workload) = Workload::named(present_name(name)) {
             return Some(LaneGuest { module: workload.digest(), weights: None });
         }
         if let Ok(model) = self.models(config).find(name) {

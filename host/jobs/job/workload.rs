@@ -61,7 +61,7 @@ impl Workload {
         REFERENCE_NAMES.into_iter().find(begins).and_then(Self::named)
     }
 
-    /// Returns the workload with one of the [`USER_NAMES`], or with an alias of one.
+    /// Returns the workload with one of the [`USER_NAMES`].
     pub fn named(name: &str) -> Option<Self> {
         match name {
             "transcode" => Some(Self::Transcode),

@@ -37,8 +37,7 @@ pub struct WorldChoice {
     /// Which bytes of a WASI program are the output: `stdout`, `file:NAME` for a file in /out,
     /// `file:/PATH` for another, `tree` for all of /out, or `changes` for both streams and all
     /// written and removed files; over HTTP, the last two are tar archives [default: `stdout`]
-    #[arg(help_heading = WORLD_HEADING, long = "output-from", alias = "output")]
-    #[arg(value_name = "SOURCE")]
+    #[arg(help_heading = WORLD_HEADING, long = "output-from", value_name = "SOURCE")]
     #[param(value_type = Option<String>)]
     pub output: Option<OutputSource>,
 }

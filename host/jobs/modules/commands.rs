@@ -1,8 +1,5 @@
 //! Operations of a node's owner on its module store, and their route.
 
-#[deprecated(note = "use the methods of `Modules` and `StoredModules`")]
-mod aliases;
-
 use std::sync::Arc;
 
 use axum::extract::State;
@@ -21,9 +18,6 @@ use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 use utoipa::IntoParams;
 
-#[doc(hidden)]
-#[allow(deprecated)]
-pub use self::aliases::{LISTED_MAX, ModuleAnswer, ModuleRequest, execute, list};
 use super::names::{ModuleKey, ModuleName};
 use super::{
     AddedModule, Listed, ModuleRecord, Modules, ModulesError, NameClaim, NameMove, Page,

@@ -364,11 +364,10 @@ impl StoredModules {
         })
     }
 
-    /// Returns the first name of a stored module, or the released name of a built-in one: programs
-    /// read it in lists of runs, in metrics and in the log.
+    /// Returns the first name of a stored module, or the name of a built-in one.
     pub fn name_of(&self, digest: &Digest) -> Result<Option<String>, StoredError> {
         if let Some(module) = self.workload_of(digest) {
-            return Ok(Some(module.released_name.to_owned()));
+            return Ok(Some(module.name.to_owned()));
         }
         self.read_index(|index| {
             let module = index.module(digest)?;

@@ -60,7 +60,7 @@ pub struct StatementCheckArgs<S: ProofSampling> {
     proofs: Vec<PathBuf>,
     /// The seller, which must have signed: its public key, or its name in `node key trust`; may be
     /// repeated
-    #[arg(long = "signer", alias = "key", value_name = "KEY", value_delimiter = ',')]
+    #[arg(long = "signer", value_name = "KEY", value_delimiter = ',')]
     pub(super) signers: Vec<String>,
     /// Fail if --proofs lacks the proof of a charged job, whose gas then cannot be checked
     #[arg(long)]

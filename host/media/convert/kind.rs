@@ -14,8 +14,8 @@ pub struct MediaKind {
     pub noun: &'static str,
     pub plural: &'static str,
     pub converter: MediaConverter,
-    /// Keys of the new files in `--json`: the standard one, and its released alias.
-    pub json_keys: [&'static str; 2],
+    /// Key of the new files in `--json`.
+    pub json_key: &'static str,
     /// Extensions of its files in a directory.
     pub extensions: &'static [&'static str],
 }
@@ -25,7 +25,7 @@ static IMAGES: MediaKind = MediaKind {
     noun: "image",
     plural: "images",
     converter: MediaConverter::Image,
-    json_keys: ["images", "pictures"],
+    json_key: "images",
     extensions: &[
         "jpg", "jpeg", "png", "webp", "gif", "bmp", "qoi", "tif", "tiff", "jfif", "jpe", "heic",
         "heif", "hif", "apng",
@@ -37,7 +37,7 @@ static AUDIO_FILES: MediaKind = MediaKind {
     noun: "audio file",
     plural: "audio files",
     converter: MediaConverter::Audio,
-    json_keys: ["audio", "sounds"],
+    json_key: "audio",
     extensions: AUDIO_EXTENSIONS,
 };
 
@@ -46,7 +46,7 @@ pub static VIDEOS: MediaKind = MediaKind {
     noun: "video",
     plural: "videos",
     converter: MediaConverter::Video,
-    json_keys: ["videos", "films"],
+    json_key: "videos",
     extensions: &[
         "mp4", "m4v", "mov", "qt", "mkv", "webm", "3gp", "3g2", "ts", "mts", "m2ts", "mpg", "mpeg",
         "vob", "avi", "flv", "wmv", "asf", "ogv", "mxf", "dv", "gif",

@@ -134,11 +134,8 @@ fn report(
             let line = if json {
                 let new = json!([{ "file": video.path.to_string_lossy(), "bytes": bytes }]);
                 let old = video.source.to_string_lossy();
-                json!({
-                    "file": old, "videos": new, "films": new, "frames": frames,
-                    "was_known": was_there,
-                })
-                .to_string()
+                json!({ "file": old, "videos": new, "frames": frames, "was_known": was_there })
+                    .to_string()
             } else {
                 let note = if was_there { ", there already" } else { "" };
                 format!("{old} -> {new} ({}{note})", HumanBytes(bytes))

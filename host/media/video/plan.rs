@@ -3,7 +3,7 @@
 use anyhow::{Context as _, ensure};
 use serde::{Deserialize, Serialize};
 
-use compute_built_in::{BuiltInModule, MUX, built_in_named};
+use compute_built_in::{BuiltInModule, MUX, built_in_named, present_name};
 use compute_split::recipe::{Recipe, decode};
 
 const PLAN_MAGIC: [u8; 8] = *b"filmpln1";
@@ -45,7 +45,7 @@ impl PlannedStep {
 
     /// Returns the built-in workload that runs the step.
     pub fn module(&self) -> anyhow::Result<&'static BuiltInModule> {
-        let name = &self.workload;
+        let name = present_name(&self.workload);
         built_in_named(name).with_context(|| format!("the plan names an unknown workload `{name}`"))
     }
 

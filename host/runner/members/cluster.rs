@@ -137,16 +137,6 @@ impl WorkloadRunner {
         self.0.gathers.store(true, Ordering::Relaxed);
     }
 
-    #[doc(hidden)]
-    pub fn set_remote(&self, cluster: Arc<dyn ClusterRunner>) {
-        self.set_cluster(cluster);
-    }
-
-    #[doc(hidden)]
-    pub fn has_remote(&self) -> bool {
-        self.has_cluster()
-    }
-
     /// Calls [`ClusterRunner::blame`], if there are other machines.
     #[doc(hidden)]
     pub fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {

@@ -82,7 +82,7 @@ fn a_file_outside_of_out_is_named_and_can_be_the_output() {
     let here = Workplace::new();
     here.file("data", "a slice");
     here.file("program.wat", program(REPORT));
-    let run = "compute run --module program.wat --out out --output";
+    let run = "compute run --module program.wat --out out --output-from";
     let missing = here.run(&format!("{run} file:report.csv data"));
     assert_eq!((missing.code, &*missing.stdout), (1, "no_output_file  data\n"));
     assert!(missing.stderr.contains("`--output-from file:/report.csv`"), "{missing:?}");

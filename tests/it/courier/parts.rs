@@ -150,7 +150,7 @@ fn partial_bundles_use_their_carriers_quota_until_they_expire() {
 /// The signature of a carrier takes the place of a token, for each of its requests.
 #[test]
 fn a_carrier_needs_no_token() {
-    let created = Side::new().here.run("token new alice --right run").output();
+    let created = Side::new().here.run("token new alice --permission run").output();
     let (side, node, [alice, _]) = setup(&created[created.find("[tokens").unwrap()..]);
     let bundle = noise(7, 1_000);
     let sent = delivery(&bundle, &alice, side.key().parse().unwrap());

@@ -40,7 +40,8 @@ fn assert_refused(ran: &Ran, secret: &str) {
 #[test]
 fn each_export_refuses_each_kind_of_sensitive_file() {
     let remote = TestNode::start();
-    let token = remote.here.run("token new shop --right run --right upload --save").stdout;
+    let token =
+        remote.here.run("token new shop --permission run --permission upload --save").stdout;
     let add = format!("remote add studio {} --key {}", remote.url(), remote.here.public_key());
     for (secret, make_sensitive) in SECRETS {
         let here = project(secret);

@@ -59,7 +59,10 @@ fn run_replaces_only_the_result_of_the_same_input() {
 fn a_remote_replaces_only_the_result_of_the_same_input() {
     let here = with_files("");
     let node = TestNode::start_in(&here);
-    here.file("token", here.run("token new shop --right run --right upload --save").stdout);
+    here.file(
+        "token",
+        here.run("token new shop --permission run --permission upload --save").stdout,
+    );
     let (url, key) = (node.url(), here.public_key());
     here.run(&format!("remote add far {url} --key {key} --token-file token --data-dir buyer"));
     check_life(&here, "run copy.wat --on far --data-dir buyer", "sales", texts());

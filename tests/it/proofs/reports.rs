@@ -63,9 +63,8 @@ fn the_signer_and_the_output_can_be_named() {
         ("--output out/a.output".to_owned(), 0),
         ("--output out/a.output --output out/b.output".to_owned(), 1),
         ("--output none".to_owned(), 2),
-        // The released alias of `--output-from`.
-        ("--output stdout".to_owned(), 0),
-        ("--output tree".to_owned(), 2),
+        ("--output-from stdout".to_owned(), 0),
+        ("--output-from tree".to_owned(), 2),
     ] {
         assert_eq!(here.run(&format!("{VERIFY} {options}")).code, code, "{options}");
     }

@@ -150,7 +150,7 @@ fn proofs_of_f98a293d_are_verified() {
     verify("drawn-7.png.json", &["drawn-7.png", "--model", "digits.onnx"]);
     verify("drawn-7.webp", &["drawn-7.png", "--arg", "webp 20"]);
     verify("tone.opus", &["tone.mp3", "--arg", "opus mono 24k"]);
-    verify("clip.webm", &["clip.mp4", "--parts", "1"]);
+    verify("clip.webm", &["clip.mp4", "--segments", "1"]);
 }
 
 #[test]

@@ -62,7 +62,8 @@ fn a_remote_carries_the_versions_of_files() {
     bob.here.run(&format!("courier peer add studio {}", seller.public_key()));
     seller.run(&format!("courier peer add bob {} {}", bob.here.public_key(), bob.url()));
     seller.run(&format!("courier peer add away {}", buyer.public_key()));
-    let token = |name| seller.run(&format!("token new {name} --account firm --right send --save"));
+    let token =
+        |name| seller.run(&format!("token new {name} --account firm --permission send --save"));
     buyer.file("studio.token", token("till").stdout);
     trade.add("studio", &trade.node.url(), &seller.public_key());
     let send = |words: &str| buyer.run(&format!("courier send --on studio {words}"));

@@ -14,7 +14,7 @@ use crate::support::{Message, TestNode, Workplace, root, wait_until};
 
 /// Creates a token with the owner's command. Returns the secret, and the lines for the config.
 pub fn token(name: &str, permissions: &str) -> (String, String) {
-    let options = permissions.split(' ').map(|permission| format!(" --right {permission}"));
+    let options = permissions.split(' ').map(|permission| format!(" --permission {permission}"));
     let created = format!("token new {name}{}", options.collect::<String>());
     let created = Workplace::new().run(&created).output();
     let (secret, lines) = created.split_once("\n\n").unwrap();

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use super::access::{bearer, token};
 use crate::support::fixtures::{COPY, ECHO};
 use crate::support::raw_http::connect;
-use crate::support::{Message, TestNode, blake3, noise};
+use crate::support::{Message, TestNode, blake3, file_of_run, noise};
 
 /// Sends these bytes unchanged, and reads the head of the first response.
 fn send(node: &TestNode, bytes: &str) -> Message {
@@ -170,7 +170,7 @@ fn a_download_of_an_output_can_be_resumed() {
     });
     let resume = |node: &TestNode| {
         for (path, slice) in paths.iter().zip(&slices) {
-            let line = format!("GET {path}/output");
+            let line = format!("GET {}", file_of_run(path, "output"));
             let request = |headers: &[(&str, &str)]| node.request(&line, headers, b"");
             let whole = request(&[]);
             assert_eq!((whole.status(), &*whole.headers["accept-ranges"]), (200, "bytes"));

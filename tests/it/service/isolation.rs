@@ -44,7 +44,7 @@ impl Tenants {
 
     /// Returns everything that `who` can read without naming a module.
     fn lists(&self, who: usize) -> String {
-        let paths = ["/", "/modules", "/runs", "/v1/modules", "/v1/slices", "/metrics"];
+        let paths = ["/", "/modules", "/runs", "/v1/modules", "/v1/runs", "/metrics"];
         paths.map(|path| self.send(who, &format!("GET {path}"), "").text()).concat()
     }
 }

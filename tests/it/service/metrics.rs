@@ -156,8 +156,6 @@ fn each_exported_metric_is_declared_and_valid() {
     }
     for series in scrape.series() {
         let (name, labels) = series.split_once('{').unwrap_or((series, ""));
-        // An alias is declared by its standard name.
-        let name = &*name.replace("node_film", "node_video");
         let is_of = |kind: MetricKind, name: &str| {
             TABLE.iter().find(|family| family.kind == kind && family.name == name)
         };

@@ -7,7 +7,7 @@ use serde_json::Value;
 use super::access::{bearer, token};
 use crate::support::fixtures::{COPY, ENDLESS};
 use crate::support::raw_http::{read_status, send_head};
-use crate::support::{TestNode, blake3, noise, wait_until};
+use crate::support::{TestNode, blake3, file_of_run, noise, wait_until};
 
 /// Header of a request for a task.
 const LATER: (&str, &str) = ("prefer", "respond-async");
@@ -120,7 +120,7 @@ fn a_task_keeps_its_output_when_its_id_is_reused() {
         b"second",
     );
     assert_eq!((second.status(), &*second.body), (200, &b"second"[..]));
-    assert_eq!(node.get(&format!("{path}/output")).body, b"first");
+    assert_eq!(node.get(&file_of_run(&path, "output")).body, b"first");
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_failed_guest_says_why_after_a_restart() {
     let path = node.submit(&[], "module=panic", b"a slice");
     let check = |node: &TestNode| {
         assert_eq!(node.finished_task(&[], &path)["log"], WHY);
-        let log = node.get(&format!("{path}/log"));
+        let log = node.get(&file_of_run(&path, "log"));
         assert_eq!(
             (log.text(), &*log.headers["content-type"]),
             (WHY.to_owned(), "text/plain; charset=utf-8")
@@ -175,10 +175,10 @@ fn a_failed_guest_says_why_after_a_restart() {
 
     let done = node.submit(&[], "workload=transcode", b"a slice");
     assert_eq!(node.finished_task(&[], &done).get("log"), None);
-    assert_eq!(node.get(&format!("{done}/log")).status(), 204);
+    assert_eq!(node.get(&file_of_run(&done, "log")).status(), 204);
     node.add_module("endless", ENDLESS);
     let endless = node.submit(&[], "module=endless", b"");
-    node.get(&format!("{endless}/log")).is_error(409, "not_done");
+    node.get(&file_of_run(&endless, "log")).is_error(409, "not_done");
 }
 
 /// A proxy that collects an answer would hold back the events until the task ends.

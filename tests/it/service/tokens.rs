@@ -13,13 +13,13 @@ fn a_saved_token_works_until_it_is_revoked() {
     let settings = "# Mine.\n[compute]\njobs = 1 # one core\n";
     let node = TestNode::with_config(settings);
     let here = &node.here;
-    let shop = here.run("token new shop --right run --account shop --expires 30d --save");
+    let shop = here.run("token new shop --permission run --account shop --expires 30d --save");
     let next = format!("remote add NAME {} --key {}", node.url(), here.public_key());
     assert!(shop.stderr.contains(&next), "{shop:?}");
-    let lab = here.run("token new lab --right run --save");
+    let lab = here.run("token new lab --permission run --save");
     assert_eq!([&*shop.stdout, &lab.stdout, "x"].map(|it| status(&node, it)), [200, 200, 401]);
-    here.run("token new lab --right admin --save").is_error("the token `lab` exists");
-    here.run("token new local --right run --save").is_error("no token can have the name");
+    here.run("token new lab --permission admin --save").is_error("the token `lab` exists");
+    here.run("token new local --permission run --save").is_error("no token can have the name");
     let listed = here.run("token list --json").json();
     assert_eq!((listed.len(), &listed[1]["account"]), (2, &"shop".into()));
 
@@ -28,7 +28,7 @@ fn a_saved_token_works_until_it_is_revoked() {
     here.run("token revoke shop").is_error("there is no token `shop`");
     assert_eq!(here.run("token revoke lab").code, 0);
     assert_eq!([&*lab.stdout, ""].map(|it| status(&node, it)), [401, 401], "it stays closed");
-    let again = here.run("token new lab --right run --save");
+    let again = here.run("token new lab --permission run --save");
     assert_eq!([&lab.stdout, &again.stdout].map(|it| status(&node, it)), [401, 200]);
 }
 
@@ -104,7 +104,7 @@ fn a_revocation_removes_only_the_lines_of_its_token() {
     }
     here.config(format!("{kept}\naccount = 'A B'\n"));
     here.run("token list").is_error("the name of an account");
-    here.run("token new a --right run --expires 2020-01-01").is_error("is in the past");
+    here.run("token new a --permission run --expires 2020-01-01").is_error("is in the past");
 }
 
 #[test]

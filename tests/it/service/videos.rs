@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::access::{bearer, token};
 use crate::support::fixtures::ENDLESS;
 use crate::support::raw_http::{read_status, send_head};
-use crate::support::{Message, TestNode, Workplace, root, wait_until};
+use crate::support::{Message, TestNode, Workplace, file_of_run, root, wait_until};
 
 /// Twelve seconds with 180 frames, in three segments.
 fn lake() -> Vec<u8> {
@@ -72,7 +72,7 @@ fn a_sent_video_becomes_the_same_as_by_command() {
     assert!(proof.body == by_command("lake.webm.proof"), "the proof differs");
 
     let list = node.get("/v1/videos").json();
-    assert_eq!(list, json!({ "videos": [status], "films": [status] }));
+    assert_eq!(list, json!({ "videos": [status] }));
     assert_eq!(node.request(&format!("DELETE {path}"), &[], b"").status(), 204);
     node.get(&path).is_error(404, "no_such_film");
     assert_eq!(stored(&node.here).len(), 0);
@@ -109,7 +109,7 @@ fn commands_list_cancel_and_retry_a_queued_video() {
     let list = here.run("list").output();
     assert!(list.contains(&format!("{}  video         waiting", &third[..12])), "{list}");
     assert_eq!(
-        node.get("/v1/slices").json()["runs"].as_array().unwrap().len(),
+        node.get("/v1/runs?kind=slice").json()["runs"].as_array().unwrap().len(),
         1,
         "only the slice"
     );
@@ -141,9 +141,7 @@ fn commands_list_cancel_and_retry_a_queued_video() {
     let node = TestNode::start_in(&here);
     assert_eq!(node.finished_task(&[], &format!("/v1/videos/{again}"))["state"], "done");
     for file in ["output", "proof"] {
-        let content = node.get(&format!("/v1/runs/{again}/{file}"));
-        assert_eq!(content.status(), 200);
-        assert!(content.body == node.get(&format!("/v1/videos/{again}/{file}")).body, "{file}");
+        assert_eq!(node.get(&format!("/v1/runs/{again}/{file}")).status(), 200, "{file}");
     }
     let output = |id: &str| node.get(&format!("/v1/runs/{id}/output")).body;
     assert!(output(&again) == output(second));
@@ -284,12 +282,10 @@ fn invalid_videos_and_options_are_refused_or_fail() {
         let status = node.finished_task(&[], &path);
         let message = status["error"]["message"].as_str().unwrap_or_default();
         assert!(message.contains(expected), "{to}: {status}");
-        node.get(&format!("{path}/output")).is_error(409, "not_done");
+        node.get(&file_of_run(&path, "output")).is_error(409, "not_done");
     }
     for id in ["0".repeat(32), "x".to_owned(), "..%2f..".to_owned()] {
-        for path in ["", "/output", "/proof"] {
-            node.get(&format!("/v1/videos/{id}{path}")).is_error(404, "no_such_film");
-        }
+        node.get(&format!("/v1/videos/{id}")).is_error(404, "no_such_film");
         node.request(&format!("DELETE /v1/videos/{id}"), &[], b"").is_error(404, "no_such_film");
     }
 }
@@ -333,9 +329,10 @@ fn each_token_has_its_own_videos_and_a_share() {
         path
     };
     let paths = [0, 1].map(|_| convert(&alice));
-    for path in ["", "/output", "/proof"] {
-        let line = format!("GET {}{path}", paths[0]);
-        node.request(&line, &bob, b"").is_error(404, "no_such_film");
+    let files = ["output", "proof"].map(|file| file_of_run(&paths[0], file));
+    for path in files.iter().chain(&paths[..1]) {
+        let line = format!("GET {path}");
+        assert_eq!(node.request(&line, &bob, b"").status(), 404, "{path}");
         node.request(&line, &carol, b"").is_error(403, "forbidden");
     }
     node.request(&format!("DELETE {}", paths[0]), &bob, b"").is_error(404, "no_such_film");

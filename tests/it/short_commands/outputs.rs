@@ -38,7 +38,10 @@ fn a_pipe_gets_the_exact_bytes_from_any_node() {
     // Now the store has the proof, but no output.
     let node = TestNode::start_in(&here);
     check("");
-    here.file("token", here.run("token new shop --right run --right upload --save").stdout);
+    here.file(
+        "token",
+        here.run("token new shop --permission run --permission upload --save").stdout,
+    );
     let (url, key) = (node.url(), here.public_key());
     here.run(&format!("remote add far {url} --key {key} --token-file token --data-dir buyer"));
     check("--on far --data-dir buyer");

@@ -67,7 +67,7 @@ fn no_output_of_a_token_is_kept() {
 fn an_output_in_place_counts_by_its_digest() {
     for (job, file) in [
         ("copy.wat data.txt --out out", "out/data.txt.output"),
-        ("tree.wat data.txt --output tree --out out", "out/data.txt.output/figure.png"),
+        ("tree.wat data.txt --output-from tree --out out", "out/data.txt.output/figure.png"),
     ] {
         let here = workplace();
         here.config("store.outputs_bytes_max = 0");

@@ -42,7 +42,7 @@ fn a_proof_names_the_world_and_is_verified() {
         "--time 2026-01-31T12:00:00Z",
         "--seed 7",
         "--input-name data.txt",
-        "--output file:made",
+        "--output-from file:made",
     ] {
         let other = run(option);
         assert_ne!(other["job"]["world"], *world, "{option}");
@@ -96,7 +96,7 @@ fn a_tree_of_files_goes_in_and_comes_out() {
     fs::create_dir_all(here.path("tree/lib")).unwrap();
     fs::write(here.path("tree/lib/text"), "text").unwrap();
     let options = "--module program.wat --root tree";
-    let run = format!("compute run {options} --output tree --out results data");
+    let run = format!("compute run {options} --output-from tree --out results data");
     for _ in 0..2 {
         let ran = here.run(&run);
         assert!(ran.stderr.contains("text"), "{ran:?}");

@@ -208,8 +208,9 @@ pub fn describe(status: &SliceStatus, log: Option<String>) -> TaskBody {
     let workload = match task.workload {
         TaskWorkload::Transcode => "transcode".to_owned(),
         TaskWorkload::Inference => "inference".to_owned(),
-        TaskWorkload::Stored(digest) => built_in(&digest)
-            .map_or_else(|| digest.to_string(), |module| module.released_name.to_owned()),
+        TaskWorkload::Stored(digest) => {
+            built_in(&digest).map_or_else(|| digest.to_string(), |module| module.name.to_owned())
+        }
     };
     let body = TaskBody {
         task: id.to_string(),
@@ -239,7 +240,7 @@ pub fn describe(status: &SliceStatus, log: Option<String>) -> TaskBody {
             slice_id: Some(slice_id.as_str().to_owned()),
             outcome: Some(outcome.code().0),
             proof: Some(proof_path(slice_id)),
-            output: Some(path_of(id) + "/output"),
+            output: Some(format!("/v1/runs/{id}/output")),
             output_bytes: Some(output.bytes),
             ..body
         },

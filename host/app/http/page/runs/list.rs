@@ -10,7 +10,7 @@ use compute_interface::auth::Caller;
 use compute_interface::figures::{ago, bytes, duration_us, short};
 use compute_interface::page::{empty, field};
 use compute_interface::problem::HttpProblem;
-use compute_jobs::job::{Tenant, built_in, built_in_named};
+use compute_jobs::job::{Tenant, built_in};
 use compute_tasks::runs::{
     ListRuns, MODULE_DIGITS_MIN, RunPage, RunPosition, RunState, RunSummary, RunsError,
 };
@@ -255,9 +255,9 @@ pub fn table(caption: &str, runs: &[RunSummary], caller: &Caller, now_ms: u64) -
     }
 }
 
-/// Returns the current name of the module in a summary, which has a released name or a digest.
+/// Returns the name of the module in a summary, unless that has its digest.
 pub fn module_name(module: &str) -> Option<&str> {
-    (module.len() != 64).then(|| built_in_named(module).map_or(module, |module| module.name))
+    (module.len() != 64).then_some(module)
 }
 
 /// Renders the name of a module, or the beginning of its digest.
