@@ -172,7 +172,7 @@ impl PythonSession {
         if report.failed && answer.result.outcome.is_done() {
             let mark = if report.refusal.is_some() { CellMark::Refused } else { CellMark::Failed };
             let id = answer.result.proof.slice_id().to_string();
-            // A node of 0.5.0 knows no marks, and the report matters more.
+            // The step is done, so its report matters more than a failure of this.
             let _ = client.mark(MarkRun { id, mark }).await;
         }
         Ok(report)
@@ -319,7 +319,7 @@ impl PreparedStep {
     async fn run(&self, client: &ToolClient, request: BatchRequest) -> anyhow::Result<RunAnswer> {
         let is_remote = matches!(client.client, BatchClient::Remote(_));
         if !is_remote && let Some(slice) = self.slice(Journal::list_slice).await? {
-            // A node of 0.4.0 ignores the parts, and cannot read this directory as a slice.
+            // The parts replace the copy, which is not read.
             let file = BatchFile {
                 parts: slice.parts.clone(),
                 ..BatchFile::new(RUN_PYTHON.into(), Some("/".into()))

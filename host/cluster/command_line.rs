@@ -203,8 +203,8 @@ fn text(status: &ClusterStatus) -> String {
     for warning in &status.warnings {
         text.push_str(&format!("warning  {}\n", printable(warning)));
     }
-    for (owner, earned @ Earnings { slices, gas, .. }) in &status.earnings {
-        let amount = status.earned_by(owner, earned);
+    for (owner, Earnings { slices, gas, .. }) in &status.earnings {
+        let amount = status.earned_by(owner);
         text.push_str(&format!("earned   {owner}: {amount} with {slices} slices, {gas} gas\n"));
     }
     for (owner, reason) in &status.expelled {

@@ -54,7 +54,7 @@ fn render(cluster: Option<&Coordinator>) -> Result<Markup, HttpProblem> {
                 div {
                     dt { "Earned by " (owner) }
                     dd {
-                        (status.earned_by(owner, earned)) " with " (counted(earned.slices, "slice"))
+                        (status.earned_by(owner)) " with " (counted(earned.slices, "slice"))
                     }
                 }
             }

@@ -45,8 +45,7 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
-    /// A running node of 0.5.0 reports only whole units.
-    pub fn earned_by(&self, owner: &OwnerName, rounded: &Earnings) -> Money {
-        self.exact_earnings.get(owner).copied().unwrap_or(Money::from_units(rounded.amount))
+    pub fn earned_by(&self, owner: &OwnerName) -> Money {
+        self.exact_earnings.get(owner).copied().unwrap_or_default()
     }
 }

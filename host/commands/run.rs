@@ -367,7 +367,6 @@ fn request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<
         preview_bytes: 0,
         with_whole_log: false,
         with_compiling: true,
-        with_raw_output: true,
         is_streamed: false,
     })
 }

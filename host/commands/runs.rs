@@ -17,7 +17,7 @@ use compute_remote::{ApiPart, PageCursors, Session};
 use compute_split::tasks::PartsWork as _;
 use compute_split::{SplitProof, SplitWork};
 use compute_tasks::runs::{
-    CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
+    CancelRun, ListRuns, PAGE_RUNS_MAX, RetryRun, RunSummary, ShowRun, ShownRun,
 };
 use compute_verifier::ProofFile;
 
@@ -91,12 +91,7 @@ pub fn list(args: ListArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     loop {
         let wanted = max as usize - shown;
         list.max = Some(wanted.min(PAGE_RUNS_MAX));
-        let page = match api.call(&list) {
-            Err(ApiError::NotUnderstood | ApiError::NotANode(..)) => {
-                api.call(&ListSlices(&list))?
-            }
-            page => page?,
-        };
+        let page = api.call(&list)?;
         let now_ms = system_clock();
         let mut text = String::new();
         for run in page.runs.iter().take(wanted) {

@@ -29,8 +29,6 @@ pub enum CourierCommand {
         expires: Duration,
     },
     /// Accept files for a peer, and print the id of each receipt when both are on disk
-    // A running node that knows no versions must refuse the request, and not ignore its `file`.
-    #[serde(rename = "SendFile", alias = "Send")]
     Send(Box<SendArguments>),
     /// The request that precedes the increments of a folder.
     #[command(skip)]

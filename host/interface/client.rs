@@ -30,6 +30,7 @@ use super::negotiate::JSON;
 use super::operation::{FieldLocation, Operation};
 use super::query;
 use super::remote::{RemoteName, RemoteNode, Remotes, Unreachable};
+use super::serve::VERSION_PATH;
 use crate::base::process;
 use crate::storage::if_exists;
 
@@ -221,6 +222,8 @@ impl NodeClient {
                 response
             }
             Self::Socket(state) => {
+                let versioned = format!("{VERSION_PATH}{}", request.uri());
+                *request.uri_mut() = versioned.parse().map_err(invalid)?;
                 let stream = connect(state).await.map_err(ApiError::Connection)?;
                 let broken = |error: hyper::Error| ApiError::Connection(io::Error::other(error));
                 let ended = || ApiError::Connection(io::ErrorKind::ConnectionRefused.into());
@@ -245,7 +248,7 @@ impl NodeClient {
         let refusal =
             body.ok().and_then(|body| serde_json::from_slice::<ReceivedProblem>(&body).ok());
         match refusal {
-            // An older node lacks the route.
+            // A node of another version lacks the route.
             Some(ReceivedProblem { code, .. })
                 if is_unknown && ["not_found", "method_not_allowed"].contains(&&*code) =>
             {

@@ -7,6 +7,8 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::Router;
+use axum::http::StatusCode;
+use axum::routing::any;
 use hyper_util::server::graceful::GracefulShutdown;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
@@ -19,6 +21,10 @@ use super::local_users::is_nodes_user;
 use super::pace::Paced;
 use super::socket_user::TcpEnds;
 use crate::base::pace::Pace;
+
+/// Beginning of each path that a command sends to a socket. So a node of another version has no
+/// route for it, and cannot execute a request that it understands only in part.
+pub(crate) const VERSION_PATH: &str = concat!("/", env!("CARGO_PKG_VERSION"));
 
 /// Limit on connections of the node's owner.
 const LOCAL_CONNECTIONS_MAX: u64 = 1_024;
@@ -119,7 +125,17 @@ pub async fn serve_local(listener: UnixListener, routes: Router, stop: impl Futu
         let is_user = is_nodes_user(stream.peer_cred()?.uid());
         Ok(is_user.then_some((stream, None, ())))
     };
+    let routes = for_this_version(routes);
     serve(accept, async |stream: UnixStream| Ok(stream), LOCAL_CONNECTIONS_MAX, routes, stop).await;
+}
+
+/// Returns the routes of a socket: all of them for a command of this version, and those of the HTTP
+/// API for any client.
+fn for_this_version(routes: Router) -> Router {
+    Router::new()
+        .nest_service(VERSION_PATH, routes.clone())
+        .route("/v1/local/{*rest}", any(StatusCode::NOT_FOUND))
+        .fallback_service(routes)
 }
 
 /// Accepts and serves connections. `accept` returns a stream, its addresses, and a value

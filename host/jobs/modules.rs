@@ -455,6 +455,11 @@ impl Modules {
         })
     }
 
+    #[doc(hidden)]
+    pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
+        self.store()?.find(key)
+    }
+
     /// Compiles `admitted`, and stores it if that succeeds. Durable on return. The name's owner is
     /// checked twice: before the compilation, so that none is in vain, and when the name is
     /// assigned.

@@ -113,7 +113,6 @@ pub fn of_module(module: Digest, name: &str) -> BatchRequest {
         with_whole_log: false,
         with_compiling: true,
         with_warning: false,
-        with_raw_output: true,
         is_streamed: false,
     }
 }

@@ -18,12 +18,11 @@ use compute_runner::batch::{
 };
 use compute_runner::policy_warning::PolicyWarning;
 use compute_runner::{RunAnswer, RunProgress};
-use compute_sandbox::{Confinement, Priority, has_input_alias};
+use compute_sandbox::{Confinement, Priority};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tokio::sync::mpsc;
 
-use crate::request::explain_age;
 use crate::session::BatchClient;
 
 pub const ENDED_EARLY: &str = "the running node has ended before all slices were done";
@@ -197,37 +196,20 @@ fn results_of_node(
     let (results, received) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         let mut reader = EventReader::default();
-        let names_inputs = request.files.iter().any(|file| file.input_name.is_some());
         let sent = node.follow(&request, tokio::io::empty(), |event| {
             is_compiling.store(event == BatchEvent::Compiling, Ordering::Relaxed);
             if let BatchEvent::Warning(warning) = &event {
                 warning.print();
             }
             if let Some(part) = reader.read(event).transpose() {
-                let part = part.map_err(|message| anyhow::anyhow!(message));
-                drop(results.send(if names_inputs { part.and_then(with_name) } else { part }));
+                drop(results.send(part.map_err(|message| anyhow::anyhow!(message))));
             }
         });
         tokio::select! {
-            sent = sent => {
-                let explained = |error| explain_age(anyhow::Error::from(error), "the running node");
-                drop(sent.map_err(|error| results.send(Err(explained(error)))));
-            }
+            sent = sent => drop(sent.map_err(|error| results.send(Err(error.into())))),
             // The end of the connection cancels the batch.
             () = results.closed() => {}
         }
     });
     stream::unfold(received, |mut received| async { Some((received.recv().await?, received)) })
-}
-
-/// Refuses the result of a node that has ignored the name of the input.
-fn with_name(part: BatchPart) -> anyhow::Result<BatchPart> {
-    if let BatchPart::Ended(SliceReport { result: Ok(answer), .. }) = &part {
-        anyhow::ensure!(
-            has_input_alias(&answer.result.proof.job().world.asset_names),
-            "the running node is older than 0.6.0, and cannot show a script the names of its \
-            files; restart it, or give --input-name"
-        );
-    }
-    Ok(part)
 }

@@ -116,7 +116,7 @@ async fn report(state: PathBuf, total: Arc<AtomicU64>, cores: watch::Sender<usiz
         if std::mem::replace(&mut former, jobs) == 0 && jobs == 0 {
             continue;
         }
-        // An older node lacks the route. The jobs themselves report any other failure.
+        // The jobs themselves report a failure.
         let Ok(count) = client.call(&ReportBacklog { source, jobs }).await else { return };
         cores.send_replace(count);
     }

@@ -63,18 +63,13 @@ pub struct BatchRequest {
     /// Whether a guest runs again if the store lacks some of its log.
     #[serde(default)]
     pub with_whole_log: bool,
-    /// Whether the command understands [`BatchEvent::Compiling`].
+    /// Whether the command wants [`BatchEvent::Compiling`].
     #[serde(default)]
     pub with_compiling: bool,
     /// Whether the command wants [`BatchEvent::Warning`].
     #[serde(default)]
     pub with_warning: bool,
-    /// Whether the command understands [`BatchEvent::RawOutput`].
-    #[serde(default)]
-    pub with_raw_output: bool,
-    /// Whether the output of a single slice is streamed while its guest writes it. The field keeps
-    /// its released name, because the running node may be of another release.
-    #[serde(default, rename = "is_heard")]
+    /// Whether the output of a single slice is streamed while its guest writes it.
     pub is_streamed: bool,
 }
 
@@ -84,7 +79,7 @@ impl LongOperation for BatchRequest {
     const EVENTS_MAX: usize = 16;
 
     fn raw_bytes(event: &mut BatchEvent) -> Option<&mut RawBytes> {
-        if let BatchEvent::RawOutput(piece) = event { Some(piece) } else { None }
+        if let BatchEvent::Output(piece) = event { Some(piece) } else { None }
     }
 }
 
@@ -93,9 +88,7 @@ impl LongOperation for BatchRequest {
 #[serde(rename_all = "snake_case")]
 pub enum BatchEvent {
     /// A piece of the output of the slice that the next `Ran` reports.
-    Output { piece: Binary },
-    /// The same without base64.
-    RawOutput(RawBytes),
+    Output(RawBytes),
     /// Result of the next slice, in the order of the files.
     Ran {
         proof: Binary,
@@ -149,10 +142,10 @@ pub struct BatchFile {
     pub copy: Option<Binary>,
     /// Digest of an output that the command has already. If this is the result, it is not sent.
     pub known_output: Option<Digest>,
-    /// Files whose concatenation replaces `copy`. Not for a remote; a node of 0.4.0 ignores them.
+    /// Files whose concatenation replaces `copy`. Not for a remote.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<SlicePart>,
-    /// The name for [`WorldSettings::name_input`]. A node of 0.5.0 ignores it.
+    /// The name for [`WorldSettings::name_input`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_name: Option<String>,
 }

@@ -23,7 +23,7 @@ use compute_runner::{ProofStore, RunNote};
 pub use self::mark::{CellMark, MarkRun};
 pub use self::module_filter::MODULE_DIGITS_MIN;
 pub use self::operations::{
-    CancelRun, ListRuns, ListSlices, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
+    CancelRun, ListRuns, PAGE_RUNS_MAX, RetryRun, RunPage, ShowRun, ShownRun,
 };
 use self::position::NotAPosition;
 pub use self::position::RunPosition;

@@ -36,8 +36,7 @@ pub fn for_invitation(data_dir: &DataDir) -> anyhow::Result<String> {
         "the address of this node is not known; start `node serve --courier-listen 0.0.0.0:7701` \
         first, or name the address with --url, such as courier://node.example:7701",
     )?;
-    // A node of an earlier release lacks the route. `own_url` reports any other failure.
-    let bound = node.call(&ShowCourierListener {}).unwrap_or_default();
+    let bound = node.call(&ShowCourierListener {})?;
     let Some(mut address) = bound.into_iter().min_by_key(|bound| bound.ip().is_loopback()) else {
         return own_url(data_dir);
     };

@@ -281,8 +281,7 @@ fn reload(data_dir: &DataDir) -> anyhow::Result<Option<String>> {
     let url = node.call(&ReloadAccess {});
     let url =
         url.context("the config is saved, but the running node still uses its former tokens")?;
-    // A node of an earlier release cannot tell.
-    if let Ok(Some(warning)) = node.call(&ShowIgnoredChanges {}) {
+    if let Some(warning) = node.call(&ShowIgnoredChanges {})? {
         print_error("warning", &warning);
     }
     Ok(Some(url))

@@ -252,9 +252,6 @@ async fn send_to_own_node(
     bundle: FollowingFile,
 ) -> anyhow::Result<CourierEvent> {
     let mut sent = None;
-    match client.follow(&request, bundle, |event| sent = Some(event)).await {
-        Err(ApiError::Refused(it)) if it.code == "malformed" => bail!(ApiError::NotUnderstood),
-        ended => ended?,
-    }
+    client.follow(&request, bundle, |event| sent = Some(event)).await?;
     sent.context(NO_REPLY)
 }

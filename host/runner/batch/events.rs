@@ -1,6 +1,7 @@
 //! The results of a batch on their way from the running node to a command.
 
 use compute_base::binary::Binary;
+use compute_interface::event_stream::RawBytes;
 use tokio::sync::mpsc::{self, error::SendError};
 
 use super::{BatchEvent, BatchPart, SliceReport};
@@ -13,12 +14,11 @@ const PIECE_BYTES: usize = 32 << 10;
 pub async fn send_answer(
     answer: RunAnswer,
     certificate: Option<Vec<u8>>,
-    event_of: fn(Vec<u8>) -> BatchEvent,
     events: &mpsc::Sender<BatchEvent>,
 ) -> Result<(), SendError<BatchEvent>> {
     let RunAnswer { result, source } = answer;
     for piece in result.output.as_deref().unwrap_or_default().chunks(PIECE_BYTES) {
-        events.send(event_of(piece.to_vec())).await?;
+        events.send(BatchEvent::Output(RawBytes::new(piece.to_vec()))).await?;
     }
     let has_output = result.output.is_some();
     let (proof, log) = (Binary(result.proof.to_bytes()), Binary(result.log.clone()));
@@ -37,11 +37,7 @@ impl EventReader {
     /// not valid.
     pub fn read(&mut self, event: BatchEvent) -> Result<Option<BatchPart>, String> {
         Ok(match event {
-            BatchEvent::Output { piece } => {
-                self.output.extend(piece.0);
-                None
-            }
-            BatchEvent::RawOutput(piece) => {
+            BatchEvent::Output(piece) => {
                 self.output.extend_from_slice(piece.content());
                 None
             }

@@ -9,7 +9,7 @@ use axum::extract::{Query, State};
 use axum::http::Request;
 use axum::response::Response;
 use compute_base::binary::Binary;
-use compute_interface::event_stream::{self, RawBytes};
+use compute_interface::event_stream;
 use compute_runner::ReportBacklog;
 use compute_runner::batch::{
     Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, Failure, SliceReport, send_answer,
@@ -51,10 +51,6 @@ async fn run(
             }
         })
     });
-    let event_of: fn(Vec<u8>) -> BatchEvent = match request.with_raw_output {
-        true => |piece| BatchEvent::RawOutput(RawBytes::new(piece)),
-        false => |piece| BatchEvent::Output { piece: Binary(piece) },
-    };
     let SliceService { runner, stored_assets, defaults, .. } = service.clone();
     let node = BatchRunner::of_owner(runner, stored_assets, defaults);
     // Reading assets and compiling block on the disk.
@@ -74,7 +70,7 @@ async fn run(
                     events.send(BatchEvent::Written { piece: Binary(piece) }).await
                 }
                 BatchPart::Ended(SliceReport { result: Ok(answer), certificate, .. }) => {
-                    send_answer(answer, certificate, event_of, events).await
+                    send_answer(answer, certificate, events).await
                 }
                 BatchPart::Ended(SliceReport { result: Err(failure), timeout_log, .. }) => {
                     events.send(BatchEvent::NotRun { failure, timeout_log }).await

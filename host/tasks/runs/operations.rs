@@ -142,15 +142,6 @@ impl Operation for ListRuns {
     const PATH: &str = "/v1/runs";
 }
 
-/// [`ListRuns`] for a node of an earlier release, which lists only slices.
-#[derive(Serialize)]
-pub struct ListSlices<'a>(pub &'a ListRuns);
-
-impl Operation for ListSlices<'_> {
-    type Answer = RunPage;
-    const PATH: &'static str = "/v1/slices";
-}
-
 impl Operation for ShowRun {
     type Answer = ShownRun;
     const PATH: &str = "/v1/runs/{id}";

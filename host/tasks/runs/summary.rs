@@ -16,7 +16,6 @@ use crate::slice_tasks::SliceKind;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RunSummary {
     /// `slice`, `video` or `split`.
-    #[serde(default = "slice_kind")]
     pub kind: String,
     /// Absent for a video, a split job, and a task without a run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -73,11 +72,6 @@ pub struct RunSummary {
     pub started_unix_ms: u64,
 }
 
-/// Nodes of earlier releases list only slices.
-fn slice_kind() -> String {
-    SliceKind::NAME.to_owned()
-}
-
 /// State of a task.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema, ValueEnum,
@@ -132,7 +126,7 @@ impl RunSummary {
         let job = proof.job();
         let outcome = proof.outcome();
         Self {
-            kind: slice_kind(),
+            kind: SliceKind::NAME.to_owned(),
             slice_id: Some(proof.slice_id().as_str().to_owned()),
             task: None,
             file_name: None,

@@ -1,7 +1,9 @@
 //! Command line beside a running node on the same directory: the node executes the commands, with
 //! the same output.
 
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::{UnixListener, UnixStream};
 
 use crate::support::fixtures::ECHO;
 use crate::support::workplace::BY_THE_NODE;
@@ -231,4 +233,33 @@ fn the_health_command_creates_no_data_directory() {
     let here = node.here.clone();
     assert_eq!(node.stop(), 0);
     here.run("health").is(1, "no node serves `node-data`\n", "");
+}
+
+#[test]
+fn a_node_of_another_version_executes_no_command() {
+    let node = TestNode::start();
+    let socket = node.here.path("node-data/state/node.sock");
+    let status_of = |line: &str| {
+        let mut stream = UnixStream::connect(&socket).unwrap();
+        write!(stream, "{line} HTTP/1.1\r\nhost: localhost\r\n\r\n").unwrap();
+        BufReader::new(stream).lines().next().unwrap().unwrap()[9..12].to_owned()
+    };
+    let own = concat!("POST /", env!("CARGO_PKG_VERSION"), "/v1/local/courier/listener");
+    let lines = [own, "GET /v1/runs", "POST /v1/local/courier/listener", "GET /9.9.9/v1/runs"];
+    assert_eq!(lines.map(status_of), ["200", "200", "404", "404"]);
+
+    // This node has only paths without a version.
+    let here = Workplace::new();
+    here.run("key show").output();
+    let listener = UnixListener::bind(here.path("node-data/state/node.sock")).unwrap();
+    std::thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let mut head = BufReader::new(&stream).lines().map_while(Result::ok);
+            let status = if head.next().is_some_and(|it| it.contains(" /v1/")) { 200 } else { 404 };
+            head.find(String::is_empty);
+            let body = r#"{"runs":[]}"#;
+            let _ = write!(&stream, "HTTP/1.1 {status} \r\ncontent-length: 11\r\n\r\n{body}");
+        }
+    });
+    here.run("list").is_error("different versions; restart the node");
 }
