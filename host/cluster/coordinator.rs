@@ -5,7 +5,6 @@
 //! No member learns the result of another one, because nothing is revealed before all have reported
 //! and each owner reads only its own subjects. So an owner cannot copy a result.
 
-mod revisions;
 mod quorum;
 mod reports;
 mod reasons;
@@ -23,7 +22,6 @@ use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 
-use self::revisions::ModuleRevisions;
 use super::access::ClusterAccess;
 use super::active_owners::ActiveOwners;
 use super::connection::{ClusterAddress, Connection, ConnectionError, IncomingMessage, NoReply};
@@ -48,7 +46,7 @@ use crate::limits::Limits;
 use crate::modules::Modules;
 use crate::proof::{Blob, SliceProof, profile};
 use crate::runner::StoredResults;
-use crate::sandbox::{ABI_REVISION, WorldSettings};
+use crate::sandbox::WorldSettings;
 
 /// Longest wait until a member accepts a batch.
 const ACCEPT_WAIT: Duration = Duration::from_secs(5);
@@ -64,7 +62,6 @@ pub struct Coordinator {
     connection: Connection,
     servers: ClusterAddress,
     modules: Arc<Modules>,
-    revisions: ModuleRevisions,
     store: Option<Arc<ContentStore>>,
     signer: Arc<Signer>,
     referee: Arc<Referee>,
@@ -132,7 +129,6 @@ impl Coordinator {
             id: NodeId::new(random_bytes().map_err(failed)?),
             connection: access.connect("node serve").await?,
             servers: access.servers.clone(),
-            revisions: ModuleRevisions::new(modules.clone()),
             modules,
             store: store.map(Arc::new),
             signer,
@@ -268,7 +264,10 @@ impl Coordinator {
             return;
         }
         let (owner, price, refusal) = match message::decode::<Heartbeat>(received.bytes.clone()) {
-            Ok((heartbeat, _)) if heartbeat.profile == profile().digest() => {
+            Ok((heartbeat, _))
+                if heartbeat.profile == profile().digest()
+                    && heartbeat.abi_revision >= message::ABI_REVISION =>
+            {
                 let (owner, price) = (member.owner.clone(), heartbeat.price);
                 // Its first batch comes later, and so do its reports.
                 if self.receive_reports(&owner, owners).await.is_err() {
@@ -277,17 +276,13 @@ impl Coordinator {
                 }
                 let mut fleet = self.fleet.lock();
                 let refusal = fleet.refusal(&owner, price);
-                let is_old = heartbeat.abi_revision < ABI_REVISION;
                 let is_new =
                     fleet.note_heartbeat(member.clone(), heartbeat, &self.id, Instant::now());
-                if is_new && is_old {
-                    tracing::warn!(%member, "a member is too old for `exec` and other new jobs; upgrade it");
-                }
                 (owner, is_new.then_some(price), refusal)
             }
             _ => {
                 let version = env!("CARGO_PKG_VERSION");
-                let why = format!("a node runs slices by other rules; its version is {version}");
+                let why = format!("a node runs slices by other rules; use its version, {version}");
                 (member.owner.clone(), None, Some(why))
             }
         };

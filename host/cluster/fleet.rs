@@ -74,9 +74,6 @@ pub struct WaitingRun<R> {
     pub run: R,
     pub tenant: Tenant,
     pub module: Digest,
-    /// Revision of the ABI that the module needs.
-    pub abi_revision: u32,
-    pub has_allowance: bool,
     /// The module and the assets that a member has to fetch.
     pub contents: Vec<Digest>,
     /// Whether the run has held up a batch. It then goes alone.

@@ -39,7 +39,7 @@ use crate::modules::{ContentFiles, ModulesError};
 use crate::proof::{BATCH_MAX, profile};
 use crate::runner::{RunError, RunProgress, WorkloadRunner};
 use crate::sandbox::mapped::read_whole;
-use crate::sandbox::{ABI_REVISION, SandboxError, WorldSettings};
+use crate::sandbox::{SandboxError, WorldSettings};
 
 /// Interval at which a member says that it is there. Without work, it says so in every third one.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(2);
@@ -205,7 +205,7 @@ impl Member {
             price: self.price,
             jobs: self.jobs,
             profile: profile().digest(),
-            abi_revision: ABI_REVISION,
+            abi_revision: message::ABI_REVISION,
             takes_allowances: true,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             batches: self.batches.lock().keys().cloned().collect(),

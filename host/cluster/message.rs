@@ -107,6 +107,10 @@ impl fmt::Display for MemberId {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BatchId(pub u64);
 
+/// Counts the functions and settings for guests that are no part of the execution profile. A member
+/// without one would refuse each job that needs it.
+pub const ABI_REVISION: u32 = 3;
+
 /// A member, as it describes itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Heartbeat {
@@ -118,10 +122,10 @@ pub struct Heartbeat {
     pub jobs: u64,
     /// Digest of the execution profile. Members with another one are of no use.
     pub profile: Digest,
-    /// Revision of the ABI. The member gets no module that imports a later function.
+    /// A member below the node's [`ABI_REVISION`] gets no work.
     #[serde(default)]
     pub abi_revision: u32,
-    /// Whether it obeys [`BatchSlice::gas_allowed`].
+    /// True since revision 2. A node of 0.7.0 gives paid runs only to such a member.
     #[serde(default)]
     pub takes_allowances: bool,
     /// Version of the program.

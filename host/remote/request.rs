@@ -1,16 +1,17 @@
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::Request;
 use axum::http::header::ACCEPT;
 use compute_interface::body::FormWriter;
 use compute_interface::query;
+use compute_interface::remote::RemoteName;
 use compute_jobs::job::{JobSpec, LimitsChoice, PolicyChoice, SliceId};
 use compute_proof::Job;
 use compute_sandbox::has_input_alias;
 use serde_json::json;
 
+use crate::retries::code_of;
 use crate::stream::StreamedOutput;
 use crate::uploads::is_inline;
 
@@ -29,24 +30,19 @@ pub struct RemoteJob {
     pub stream: Option<StreamedOutput>,
 }
 
-/// Replaces the error of a `node` that lacks the output `changes`, and lists those that it has.
-pub fn explain_age(error: anyhow::Error, node: &str) -> anyhow::Error {
-    if !format!("{error:#}").contains("`stdout`, `tree` or `file:NAME` is expected") {
-        return error;
-    }
-    anyhow::anyhow!("{node} is too old for `exec` and the output `changes`; upgrade it to 0.7.0")
-}
-
 impl RemoteJob {
-    /// Returns the job for a remote that lacks the alias of the input; `None` if it needs none.
-    pub fn without_alias(&self) -> Option<Self> {
-        if !has_input_alias(&self.expected.world.asset_names) {
-            return None;
-        }
-        let mut job = self.clone();
-        Arc::make_mut(&mut job.spec.settings.world).asset_names.pop();
-        job.expected = job.spec.on(job.expected.input);
-        Some(job)
+    /// Replaces the error of a remote that lacks a feature of this job. A remote announces no
+    /// release, and this node has checked the job.
+    pub fn explain(&self, error: anyhow::Error, remote: &RemoteName) -> anyhow::Error {
+        let world = &self.expected.world;
+        let feature = match code_of(&error) {
+            Some("malformed") if format!("{error:#}").contains("`tree` or `file:NAME` is") => {
+                "the output `changes`"
+            }
+            Some("no_file_name") if has_input_alias(&world.asset_names) => "named inputs",
+            _ => return error,
+        };
+        anyhow::anyhow!("the remote `{remote}` is too old for {feature}; have it upgraded to 0.7.0")
     }
 
     /// Returns the request for `POST /v1/slices`. The slice is read while it is sent.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::{Context as _, bail};
 use compute_base::blocking::blocking;
@@ -11,7 +11,6 @@ use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::digest_of;
 use compute_interface::client::NodeClient;
-use compute_interface::terminal::print_error;
 use compute_jobs::job::{RunRequest, SliceError};
 use compute_layout::Verdict;
 use compute_proof::{Blob, SliceProof};
@@ -27,7 +26,7 @@ use crate::estimate::WorkSample;
 use crate::exchange::{FalseResponse, RunRemarks, SellerSession};
 use crate::local::{LocalAuditor, LocalParts};
 use crate::payer::Payer;
-use crate::request::{RemoteJob, explain_age};
+use crate::request::RemoteJob;
 use crate::retries::code_of;
 use crate::sample::SampleSize;
 use crate::stream::StreamedOutput;
@@ -53,8 +52,6 @@ pub struct SellerRunner {
     requests: Semaphore,
     /// The error that ends the command. No job is sent after it.
     stopped: Mutex<Option<anyhow::Error>>,
-    /// Whether the remote has refused the alias of an input.
-    lacks_alias: AtomicBool,
 }
 
 /// One slice, with the choices of its batch.
@@ -76,8 +73,7 @@ impl SellerRunner {
         let (auditor, audited, stopped) = Default::default();
         // No owner: the requests belong to one command.
         let requests = Semaphore::new(parallel);
-        let lacks_alias = AtomicBool::new(false);
-        Self { session, local, audit, auditor, audited, parallel, requests, stopped, lacks_alias }
+        Self { session, local, audit, auditor, audited, parallel, requests, stopped }
     }
 
     pub const fn api(&self) -> &NodeClient {
@@ -180,10 +176,11 @@ impl SellerRunner {
             bail!("--audit needs the model on this machine; store it with `node model add`");
         }
         let is_wanted = |output: &Digest| batch.with_output && known_output != Some(*output);
-        let error = match self.exchange_with_any_release(&job, is_wanted, is_audited).await {
+        let error = match self.exchange(&job, is_wanted, is_audited).await {
             Ok(report) => return Ok(report),
-            Err(error) => error.context(format!("`{}`", file.display())),
+            Err(error) => job.explain(error, &self.session.seller.node.name),
         };
+        let error = error.context(format!("`{}`", file.display()));
         if block_in_place(|| blob_at(&job.path)).ok() != Some(job.expected.input) {
             return Ok(failure_of(SliceError::Changed { path: file }).into());
         }
@@ -196,36 +193,6 @@ impl SellerRunner {
                 bail!("{:#}", stopped.get_or_insert(error))
             }
         }
-    }
-
-    /// Omits the alias of the input for a remote that lacks it. Most scripts do not need it.
-    async fn exchange_with_any_release(
-        &self,
-        job: &RemoteJob,
-        is_wanted: impl Fn(&Digest) -> bool + Copy,
-        is_audited: bool,
-    ) -> anyhow::Result<SliceReport> {
-        let Some(plain) = job.without_alias() else {
-            let remote = format!("the remote `{}`", self.session.seller.node.name);
-            let exchanged = self.exchange(job, is_wanted, is_audited).await;
-            return exchanged.map_err(|error| explain_age(error, &remote));
-        };
-        if !self.lacks_alias.load(Ordering::Relaxed) {
-            match self.exchange(job, is_wanted, is_audited).await {
-                // `job_of` has checked all other names.
-                Err(error) if code_of(&error) == Some("no_file_name") => {}
-                exchanged => return exchanged,
-            }
-        }
-        if !self.lacks_alias.swap(true, Ordering::Relaxed) {
-            let warning = format!(
-                "the remote `{}` is older than 0.6.0, so the script finds each file only under its \
-                own name; if it reads `/in/slice`, add `--input-name slice`",
-                self.session.seller.node.name
-            );
-            print_error("warning", &warning);
-        }
-        self.exchange(&plain, is_wanted, is_audited).await
     }
 
     async fn exchange(

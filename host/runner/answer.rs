@@ -98,8 +98,8 @@ pub enum RunError {
     #[error("the run gave an impossible result ({0}); the host or this program is at fault")]
     Contradiction(#[from] Contradiction),
     #[error(
-        "too few owners have machines in the cluster, or these are too old for the job, or their \
-        results do not agree; try again later, or ask for the agreement of fewer"
+        "too few owners have machines in the cluster, or their results do not agree; try \
+        again later, or ask for the agreement of fewer"
     )]
     TooFewOwners,
     #[error(transparent)]

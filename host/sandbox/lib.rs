@@ -119,7 +119,6 @@ pub use compute_world::gate::{
 };
 pub use compute_world::input::Input;
 #[doc(hidden)]
-pub use compute_world::interface::{ABI_REVISION, abi_revision_of, abi_revision_of_world};
 pub use compute_world::interrupt::{ClaimedAmount, InputError};
 pub use compute_world::invocation::Invocation;
 pub use compute_world::limits::HELD_BYTES_MAX;

@@ -2,8 +2,7 @@
 //! entry point. A guest may import the functions of the `compute` ABI, version 1, and of WASI
 //! preview 1.
 
-use compute_primitives::settings::{INPUT_ALIAS, STANDARD_INPUT, WorldSettings, has_input_alias};
-use wasmparser::{Parser, Payload, ValType};
+use wasmparser::ValType;
 
 /// The module name of a guest's imports, and of the meter's own.
 pub const ABI_MODULE: &str = compute_meter::IMPORT_MODULE;
@@ -49,39 +48,6 @@ macro_rules! with_compute_functions {
             log(ptr: u32, len: u32) -> ()
         }
     };
-}
-
-/// The functions and settings that version 0.4.0 lacks, the oldest first. They are no part of the
-/// execution profile: a host without one refuses each job that needs it.
-const ADDITIONS: &[&str] = &["matmul_f64", INPUT_ALIAS, STANDARD_INPUT];
-
-/// The revision of the ABI that this host has. Each addition raises it by one.
-pub const ABI_REVISION: u32 = ADDITIONS.len() as u32;
-
-fn revision_with(name: &str) -> u32 {
-    ADDITIONS.iter().position(|added| *added == name).map_or(0, |index| index as u32 + 1)
-}
-
-/// Returns the first revision of the ABI that has all these settings.
-pub fn abi_revision_of_world(settings: &WorldSettings) -> u32 {
-    // The source `changes` came with the world of a process.
-    if settings.is_process() || settings.output.is_changes() {
-        return revision_with(STANDARD_INPUT);
-    }
-    if has_input_alias(&settings.asset_names) { revision_with(INPUT_ALIAS) } else { 0 }
-}
-
-/// Returns the first revision of the ABI that has all imports of a module which passed the gate.
-pub fn abi_revision_of(wasm: &[u8]) -> u32 {
-    let mut revision = 0;
-    for payload in Parser::new(0).parse_all(wasm).map_while(Result::ok) {
-        let Payload::ImportSection(imports) = payload else { continue };
-        for import in imports.into_imports().map_while(Result::ok) {
-            revision = revision.max(revision_with(import.name));
-        }
-        break;
-    }
-    revision
 }
 
 /// The module name of the functions that C declares and does not define.

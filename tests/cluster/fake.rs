@@ -26,7 +26,7 @@ pub fn message(head: &Value, body: &[u8]) -> Vec<u8> {
 pub fn beat(key: PublicKey) -> Vec<u8> {
     let beat = json!({
         "key": key, "jobs": 1, "price": 7, "profile": profile().digest(), "version": "",
-        "batches": [], "is_leaving": false, "takes_allowances": true,
+        "batches": [], "is_leaving": false, "abi_revision": 3,
     });
     message(&beat, b"")
 }
@@ -71,6 +71,15 @@ impl FakeMember {
     pub async fn beat(&self) {
         let subject = format!("cluster.beat.{}.fake", self.owner);
         self.client.publish(subject, beat(self.key.public()).into()).await.unwrap();
+    }
+
+    /// Says that the member has this revision of the ABI, and returns the node's reply.
+    pub async fn beat_with_revision(&self, revision: u32) -> Value {
+        let (mut head, _) = parts(&beat(self.key.public()));
+        head["abi_revision"] = revision.into();
+        let subject = format!("cluster.beat.{}.fake", self.owner);
+        self.client.publish(subject, message(&head, b"").into()).await.unwrap();
+        parts(&self.work.lock().await.next().await.unwrap().payload).0
     }
 
     /// Waits for a batch, and says every second that the member is there.

@@ -3,10 +3,10 @@
 use std::process::{Child, Stdio};
 
 use crate::fake::FakeMember;
-use crate::server::{Member, NatsServer, cluster, status, wait_for_members};
+use crate::server::{Member, NatsServer, cluster, status};
 use crate::signatures::machine_of;
 use crate::support::fixtures::{COPY, ENDLESS};
-use crate::support::{Ran, TestNode, blake3, noise, wait_until};
+use crate::support::{Ran, TestNode, noise, wait_until};
 
 const ONE_JOB: &str =
     "[compute]\njobs = 1\n[cluster]\naudit_one_in = 0\n[limits]\ngas = 1000000000000000\n";
@@ -21,22 +21,18 @@ fn wait_for(node: &TestNode, metric: &str, value: u64) {
     wait_until(&format!("{metric} {value}"), || node.metric(metric) as u64 == value);
 }
 
-/// The fake member has the first revision of the ABI, and never answers.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_a_recent_member_gets_a_job_with_changes() {
+async fn a_member_that_lacks_a_feature_is_told_and_gets_no_work() {
     let Some(server) = NatsServer::start() else { return };
     let (node, [recent]) = tokio::task::block_in_place(|| cluster(&server, ""));
-    assert!(!node.has_logged("too old"));
-    // A client that is dropped may lose the message that it has just published.
     let old = FakeMember::join(&server, "mallory").await;
-    old.beat().await;
+    let reply = old.beat_with_revision(2).await.to_string();
+    assert!(reply.contains("use its version"), "{reply}");
     tokio::task::block_in_place(|| {
-        wait_until("the warning", || node.has_logged("a member is too old"));
         node.add_module("copy", COPY);
         let answer = node.post("/v1/slices?module=copy&output=changes", b"text").json();
         assert_eq!(machine_of(&node, &answer), recent.public_key());
-        let refused = node.post("/v1/slices?module=copy&output=changes&quorum=2", b"more").json();
-        assert!(refused["detail"].as_str().unwrap().contains("too old"), "{refused}");
+        node.post("/v1/slices?module=copy&quorum=2", b"more").is_error(503, "too_few_owners");
         node.here.file("a", "piped");
         let mut command = node.here.command(["exec", "copy"]);
         command.stdin(std::fs::File::open(node.here.path("a")).unwrap());
@@ -93,34 +89,4 @@ fn a_lost_member_is_logged() {
     drop(member);
     node.transcode(b"a slice");
     wait_until("the log line", || node.has_logged("lost a member"));
-}
-
-#[test]
-fn a_member_gets_no_job_whose_host_function_it_lacks() {
-    let Some(server) = NatsServer::start() else { return };
-    let (node, []) = cluster(&server, "");
-    node.add_module("doubles", include_str!("../../examples/verifier/doubles.wat"));
-    node.add_module("copy", COPY);
-    let machine = |slice: &[u8]| {
-        let answer = node.post("/v1/slices?module=doubles", slice).json();
-        machine_of(&node, &answer)
-    };
-    // The heartbeat of this member is that of version 0.4.0.
-    let runtime = tokio::runtime::Runtime::new().unwrap();
-    let old = runtime.block_on(FakeMember::join(&server, "old"));
-    wait_until("the old member", || {
-        runtime.block_on(old.beat());
-        status(&node)["members"][0].is_object()
-    });
-    assert_eq!(machine(b"first"), *node.here.public_key());
-
-    let new = Member::join(&server.url());
-    runtime.block_on(old.beat());
-    wait_for_members(&node, 2);
-    assert_eq!(machine(b"second"), *new.public_key());
-
-    runtime.block_on(old.beat());
-    node.submit(&[], "module=copy&owners=old", b"third");
-    assert_eq!(runtime.block_on(old.next()).head["slices"][0]["input"], blake3(b"third"));
-    assert_eq!(node.metric("node_cluster_expelled") as u64, 0);
 }

@@ -107,10 +107,7 @@ impl Coordinator {
         let run = WaitingRun {
             tenant: contents.request.options.tenant.clone(),
             module: contents.job.module,
-            abi_revision: self.revisions.needed_by(&contents).await,
             contents: contents.fetched_digests(),
-            // A quorum may need members of 0.5.0, which ignore an allowance.
-            has_allowance: contents.gas_allowed.is_some() && copy.is_none(),
             is_long: false,
             group: contents.group(),
             inline_bytes: if bytes <= SHORT_BYTES { bytes } else { 0 },

@@ -153,8 +153,6 @@ impl<R: Wanted + Clone> FleetState<R> {
         let others = queue.iter().enumerate().filter(|(_, run)| {
             let is_alike = run.owners == first.owners
                 && run.price_max == first.price_max
-                && run.abi_revision == first.abi_revision
-                && run.has_allowance == first.has_allowance
                 && run.copy.is_some() == first.copy.is_some()
                 && run.failed_at == first.failed_at;
             !is_alike && run.failed_at.len() < FAILURES_MAX && run.run.is_wanted()
@@ -233,15 +231,13 @@ impl<R: Wanted + Clone> FleetState<R> {
     }
 
     /// Returns whether a member can get a run: its owner may have the slice and has no other copy,
-    /// and the member is cheap and recent enough, and has not failed with it.
+    /// and the member is cheap enough, and has not failed with it.
     fn is_allowed(&self, run: &WaitingRun<R>, member: &MemberId, heartbeat: &Heartbeat) -> bool {
         let copies = run.copy.and_then(|copy| self.copies.get(&copy.slice));
         let has_copy = copies.is_some_and(|owners| owners.contains(&member.owner));
         let is_named = run.owners.is_empty() || run.owners.contains(&member.owner);
         let is_cheap = heartbeat.price <= run.price_max;
-        let is_recent = heartbeat.abi_revision >= run.abi_revision
-            && (heartbeat.takes_allowances || !run.has_allowance);
-        is_named && is_cheap && is_recent && !has_copy && !run.failed_at.contains(member)
+        is_named && is_cheap && !has_copy && !run.failed_at.contains(member)
     }
 
     fn note_copy(&mut self, run: &WaitingRun<R>, owner: &OwnerName) {

@@ -95,7 +95,7 @@ fn a_buyer_who_may_not_upload_is_told_of_the_releases() {
 }
 
 #[test]
-fn a_seller_without_the_alias_is_named_and_gets_file_names() {
+fn a_seller_without_the_alias_is_named_as_too_old() {
     let trade = Trade::new("");
     trade.buyer.file("own.wat", cat("in/a.csv"));
     for file in ["root/driver", "script.py", "jan/a.csv", "feb/a.csv"] {
@@ -109,8 +109,7 @@ fn a_seller_without_the_alias_is_named_and_gets_file_names() {
     });
     let line = "run script.py jan feb --runtime own --output-from stdout --out - --on studio";
     let ran = trade.buyer.run(line);
-    assert_eq!((ran.code, &*ran.stdout), (0, "jan/a.csv\nfeb/a.csv\n"), "{ran:?}");
-    assert_eq!(ran.stderr.matches("`studio` is older than 0.6.0").count(), 1, "{ran:?}");
+    assert!(ran.code == 2 && ran.stderr.contains("too old for named inputs"), "{ran:?}");
 }
 
 #[test]

@@ -109,28 +109,3 @@ fn a_run_for_a_busy_owner_holds_up_no_other_run() {
     fleet.add(run(3, "a", b""));
     assert_eq!(assigned(&mut fleet, now), [(anna, vec![1]), (id(1), vec![3])]);
 }
-
-#[test]
-fn a_run_for_a_newer_member_holds_up_no_other_run() {
-    let (mut fleet, now) = fleet(1);
-    fleet.costs.clear();
-    fleet.note_heartbeat(id(2), Heartbeat { abi_revision: 1, ..heartbeat(1, &[]) }, &NODE(), now);
-    for number in 1..=2 {
-        fleet.add(WaitingRun { abi_revision: 1, ..run(number, "a", b"") });
-    }
-    fleet.add(run(3, "a", b""));
-    assert_eq!(assigned(&mut fleet, now), [(id(2), vec![1]), (id(1), vec![3])]);
-}
-
-#[test]
-fn an_allowance_goes_only_to_a_member_that_obeys_it() {
-    let (mut fleet, now) = fleet(1);
-    let paid = |number| WaitingRun { has_allowance: true, ..run(number, "a", b"") };
-    fleet.add(paid(1));
-    assert!(fleet.assign(now, |_| 0).is_none());
-    assert_eq!(fleet.take_given_up(), [1]);
-    let recent = Heartbeat { takes_allowances: true, ..heartbeat(1, &[]) };
-    fleet.note_heartbeat(id(2), recent, &NODE(), now);
-    fleet.add(paid(2));
-    assert_eq!(fleet.assign(now, |_| 0).unwrap().member, id(2));
-}
