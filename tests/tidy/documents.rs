@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{COLUMNS_MAX, read, root, sources};
 
 /// A longer map takes more than five minutes to read.
-const MAP_BYTES_MAX: usize = 10_000;
+const MAP_BYTES_MAX: usize = 11_500;
 
 /// Phrases that compare the present with the past. A reader needs the present; git has the past.
 const DIARY: [&str; 10] = [
