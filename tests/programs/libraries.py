@@ -2,7 +2,7 @@
 
 Usage: tests/programs/libraries.py NODE PROGRAMS NPM [more]
 
-PROGRAMS is a folder for builds, and NPM has the packages of `.ci/install`. `more` needs Zig and Go.
+PROGRAMS is a folder for builds, and NPM has the packages of `.ci/install`. `more` needs Zig, Go and g++.
 """
 
 import bz2
@@ -133,6 +133,19 @@ def constructors(node: Node) -> None:
     node.expect(ran.returncode == 1 and "driver.exit" in ran.stdout, str(ran))
 
 
+def native_libfuzzer(node: Node) -> None:
+    """An input is a finding exactly if it is one for libFuzzer."""
+    target = build_example(PROGRAMS, "registry", "wasm32-wasip1")
+    native = build_example(PROGRAMS, "registry", None, "--features=libfuzzer-sys/link_libfuzzer")
+    harmless = ["", "abc", "reject this", "a" * 70_001]
+    for text in [*harmless, "X", "exit with 1", "panic at once", "abort at once", "overwrite this"]:
+        (node.work / "slice").write_text(text)
+        theirs = subprocess.run([native, "slice"], cwd=node.work, capture_output=True)
+        ours = node.run("run", target, "--driver", "libfuzzer", "slice", "--json")
+        is_trap = json.loads(ours.stdout)["outcome"]["code"] not in ("done", "failed")
+        node.expect(is_trap == (theirs.returncode != 0) == (text not in harmless), f"{ours}, {theirs}")
+
+
 def go_plugin(node: Node) -> None:
     subprocess.run([SOURCES.with_name("fetch.sh"), PROGRAMS], check=True)
     go, plugin = PROGRAMS / "go/go", node.work / "shout.wasm"
@@ -168,5 +181,5 @@ if __name__ == "__main__":
     require("node", "cwebp")
     usual = [count_vowels, settings, typst, dprint, webp, xxhash, graphviz, cargo_fuzz, constructors]
     with node_under_test() as tested:
-        for test in [c_target, go_plugin] if sys.argv[4:] == ["more"] else usual:
+        for test in [native_libfuzzer, c_target, go_plugin] if sys.argv[4:] == ["more"] else usual:
             test(tested)
