@@ -140,6 +140,11 @@ def play(source_event, copy_event, kill_at=None):
     use_copy(copy_event)
     change_source(source_event)
     said = deliver(kill_at)
+    # With a rollback journal, a connection has no lock between its queries either.
+    if "has opened the database" in said:
+        assert open_programs, said
+        end_programs()
+        said += deliver(None)
     if not kill_at and ("write" in copy_event or copy_event == "crash"):
         assert said.count("conflict:") == 1, said
     elif copy_event != "read" and not kill_at and not has_journal:
