@@ -100,7 +100,8 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
         _ => {}
     }
     if args.diff {
-        diff::print_all(&changes, &result.streams().output)?;
+        let with_own_mode = || write::path_with_own_mode(&run, &records);
+        diff::print_all(&changes, &result.streams().output, with_own_mode)?;
     }
     let transaction = || CheckedChanges::new(&run, args, &records);
     let transaction = args.write.then(transaction).transpose()?.flatten();

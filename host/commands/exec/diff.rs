@@ -8,7 +8,6 @@ use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{IsTerminal as _, stdout};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
@@ -31,17 +30,19 @@ const PATCH_STARTS: [&[u8]; 2] = [b"@@ -", b"diff --git "];
 /// A hunk without the header of a file.
 const REFUSED_HUNK: &str = "@@ -0,0 +0,0 @@";
 
-const SHARED_READ_BITS: u32 = 0o044;
-const OWNER_EXECUTE_BIT: u32 = 0o100;
-
 struct FileDiff {
     text: String,
     /// Whether `git apply` makes this very change.
     is_exact: bool,
 }
 
-/// Prints the diff after the `output` of the guest.
-pub fn print_all(changes: &[GuestChange<'_>], output: &[u8]) -> anyhow::Result<()> {
+/// Prints the diff after the `output` of the guest. `with_own_mode` finds a path whose new mode is
+/// not the one that git would give it.
+pub fn print_all(
+    changes: &[GuestChange<'_>],
+    output: &[u8],
+    with_own_mode: impl FnOnce() -> anyhow::Result<Option<String>>,
+) -> anyhow::Result<()> {
     let changes = Vec::from_iter(changes.iter().filter(|change| change.differs()));
     let is_patch = !stdout().is_terminal();
     let is_of_patch = |line: &[u8]| PATCH_STARTS.iter().any(|start| line.starts_with(start));
@@ -65,13 +66,13 @@ pub fn print_all(changes: &[GuestChange<'_>], output: &[u8]) -> anyhow::Result<(
             obstacle = Some(format!("{why} `{}`", shown_path(change)));
         }
     }
-    let emptied = || {
-        let directory = printable(&emptied_directory(&changes)?.to_string_lossy());
-        Some(format!("git would remove the emptied directory `{directory}`"))
-    };
-    let with_mode =
-        || Some(format!("git would lose the mode of `{}`", shown_path(with_own_mode(&changes)?)));
-    match is_patch.then(|| obstacle.or_else(emptied).or_else(with_mode)).flatten() {
+    if is_patch && obstacle.is_none() {
+        obstacle = match emptied_directory(&changes) {
+            Some(path) => Some(format!("git would remove the directory `{}`", path.display())),
+            None => with_own_mode()?.map(|path| format!("git would lose the mode of `{path}`")),
+        };
+    }
+    match obstacle.filter(|_| is_patch).as_deref().map(printable) {
         Some(why) => {
             print(format!("This is no patch, because {why}.\n{REFUSED_HUNK}\n").as_bytes())
         }
@@ -100,23 +101,6 @@ fn emptied_directory(changes: &[&GuestChange<'_>]) -> Option<PathBuf> {
         // Git keeps the directory in which it runs.
         let shown = change.shown().parent().filter(|it| *it != "")?.to_owned();
         entries.all(|entry| removed.contains(&entry.path())).then_some(shown)
-    })
-}
-
-/// Returns a file that is more private than its directory, and that is changed or may be moved; or
-/// an executable one that may be moved. Git writes each file anew, with the default mode.
-fn with_own_mode<'a>(changes: &[&'a GuestChange<'a>]) -> Option<&'a GuestChange<'a>> {
-    let is_file = |entry: &Option<TreeEntry<'_>>| matches!(entry, Some(TreeEntry::File(_)));
-    let has_new_file = changes.iter().any(|it| is_file(&it.after) && it.before.is_none());
-    let mode_of = |path: &Path| path.metadata().map_or(0, |it| it.mode());
-    changes.iter().copied().filter(|change| is_file(&change.before)).find(|change| {
-        let real = change.mount.real.join(&change.below);
-        let mode = mode_of(&real);
-        let is_private = real.parent().map_or(0, mode_of) & !mode & SHARED_READ_BITS != 0;
-        match change.after {
-            Some(_) => is_private,
-            None => has_new_file && (is_private || mode & OWNER_EXECUTE_BIT != 0),
-        }
     })
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::fs::Metadata;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -21,11 +22,15 @@ use compute_interface::terminal::ignore_hangup;
 use compute_sandbox::examine::UNKEPT_FILES;
 use compute_view::session::StepFile;
 use compute_write_back::{
-    GuestView, NewContents, PlanRecords, TargetDirectory, WritePlan, WriteRefusal,
+    FileAccess, GuestView, NewContents, PlanRecords, TargetDirectory, WritePlan, WriteRefusal,
 };
 
 /// The directory in which `node` looks for its config, and so for programs to trust.
 const LOCAL_DATA: &str = "node-data";
+
+const SHARED_READ_BITS: u32 = 0o044;
+const SHARED_USE_BITS: u32 = 0o055;
+const OWNER_EXECUTE_BIT: u32 = 0o100;
 
 /// The rules of this command are checked before there is a plan.
 struct ProjectView {
@@ -69,18 +74,29 @@ impl<'a> CheckedChanges<'a> {
         records: &PlanRecords,
     ) -> anyhow::Result<Option<Self>> {
         let allowed = allowed_changes(run, &args.hidden_patterns()?).map_err(refused)?;
-        let Some(top) = common_directory(&allowed) else { return Ok(None) };
-        let (target, view) = (records.target(top.to_owned()), ProjectView::new(run.project, top)?);
-        let mut plan = plan_of(&allowed, top)?;
-        let sides = allowed.iter().flat_map(|change| [&change.before, &change.after]).flatten();
+        let Some(mut checked) = Self::planned(&allowed, run.project, records)? else {
+            return Ok(None);
+        };
+        // A refusal must not replace the pack of an earlier command.
+        if args.out.is_some() {
+            checked.target.handles().check(&mut checked.plan, &checked.view).map_err(refused)?;
+        }
+        Ok(Some(checked))
+    }
+
+    fn planned(
+        changes: &[&GuestChange<'a>],
+        project: &Project,
+        records: &PlanRecords,
+    ) -> anyhow::Result<Option<Self>> {
+        let Some(top) = common_directory(changes) else { return Ok(None) };
+        let (target, view) = (records.target(top.to_owned()), ProjectView::new(project, top)?);
+        let mut plan = plan_of(changes, top)?;
+        let sides = changes.iter().flat_map(|change| [&change.before, &change.after]).flatten();
         let contents = sides.map(content).collect();
         let handles = target.handles();
         let spared = handles.spare_directories(&mut plan, &view);
         handles.choose_modes(&mut plan, &Vec::from_iter(view.first.values().cloned()), &contents);
-        // A refusal must not replace the pack of an earlier command.
-        if args.out.is_some() {
-            handles.check(&mut plan, &view).map_err(refused)?;
-        }
         Ok(Some(Self { target, plan, view, contents, spared }))
     }
 
@@ -99,6 +115,29 @@ impl<'a> CheckedChanges<'a> {
         ensure!(missed.is_empty(), "only some changes are written: {}", missed.join("; "));
         Ok(ExitStatus::Done)
     }
+}
+
+/// Returns a path that `--write` would make more private than the project, or whose execute bit it
+/// would change. `git apply` gives each path the default mode, with its former execute bit.
+pub fn path_with_own_mode(
+    run: &FinishedExec<'_>,
+    records: &PlanRecords,
+) -> anyhow::Result<Option<String>> {
+    let changes = Vec::from_iter(run.changes.iter().filter(|change| change.differs()));
+    let Some(CheckedChanges { plan, view, .. }) =
+        CheckedChanges::planned(&changes, run.project, records)?
+    else {
+        return Ok(None);
+    };
+    let shared = view.top.metadata()?.mode() & SHARED_USE_BITS;
+    let mode_of = |access: &Option<FileAccess>| access.as_ref().map_or(0o666, |it| it.mode);
+    let own = plan.changes.into_iter().find(|(path, change)| {
+        let mode = mode_of(&change.access);
+        let lacking = (!mode & SHARED_READ_BITS) | (mode & change.withheld);
+        let flipped = if path.ends_with('/') { 0 } else { mode ^ mode_of(&change.former_access) };
+        change.after.is_some() && (lacking & shared != 0 || flipped & OWNER_EXECUTE_BIT != 0)
+    });
+    Ok(own.map(|(path, _)| path))
 }
 
 /// Tells a user without `--write` what that option would do.
