@@ -256,7 +256,7 @@ pub fn main() -> ExitCode {
         ExitStatus::Error
     });
     if end == ExitStatus::Error {
-        habits::after_failure(called::command);
+        habits::after_failure();
     }
     end.into()
 }

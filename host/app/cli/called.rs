@@ -40,7 +40,7 @@ pub fn parse() -> Cli {
     }
     let parsed = matches.and_then(|matches| Cli::from_arg_matches(&matches));
     let parsed = parsed.unwrap_or_else(|mut error| {
-        if !habits::improve(&mut error, command) {
+        if !habits::improve(&mut error) {
             nodejs::hand_over(&error);
             suggestion::improve(&mut error, command);
         }
@@ -55,7 +55,7 @@ pub fn parse() -> Cli {
 
 /// Returns the exit code for an error of the node. Under `exec`, the usual one is a guest's.
 pub fn error_code() -> u8 {
-    let is_exec = habits::called_command().is_some_and(|(_, name)| name == "exec");
+    let is_exec = habits::called_command().is_some_and(|name| name == "exec");
     if is_exec { EXEC_ERROR } else { ExitStatus::Error as u8 }
 }
 

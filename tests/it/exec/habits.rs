@@ -8,7 +8,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use super::tool;
 use crate::support::{Ran, Workplace, precompiled_node};
 
-/// Runs each command that an error proposes, and returns their outputs.
+/// Runs each command that an error proposes, with its placeholders filled, and returns the outputs.
 fn follow_advice(here: &Workplace, line: &str) -> Vec<String> {
     let failed = here.run(line);
     assert_eq!(failed.code, 2, "{line}: {failed:?}");
@@ -16,6 +16,8 @@ fn follow_advice(here: &Workplace, line: &str) -> Vec<String> {
     let run = |advice: &str| {
         let mut shell = Command::new("sh");
         let line = format!("\"$0\" {}", advice.split('`').next().unwrap());
+        let line = line.replace("PROGRAM", "tool.wat").replace("SLICE", "input --out -");
+        let line = line.replace("ARG", "-l");
         shell.args(["-c", &line, precompiled_node()]).current_dir(here.path(""));
         shell.env_remove("NODE_DATA_DIR").env("NODE_NO_EAGER_COMPILE", "1");
         let ran = Ran::of(shell);
@@ -28,26 +30,22 @@ fn follow_advice(here: &Workplace, line: &str) -> Vec<String> {
 #[test]
 fn an_error_shows_the_commands_that_work() {
     let here = Workplace::new();
-    here.file("tool.wat", tool("args; copy; cat src/a"));
-    here.file("src/a", "<a>");
+    here.file("tool.wat", tool("args; copy"));
     here.file("input", "<input>");
     assert_eq!(here.run("module upload tool.wat --name formatter").code, 0);
-    for (line, count, end) in [
-        ("run tool.wat --out - -l", 2, "\0-l\0"),
-        ("run tool.wat input -o - --arg x --list it's", 2, "\0x\0--list\0it's\0<input>"),
-        ("run tool.wat --out - -- north -s", 2, "\0north\0-s\0"),
-        ("run --dir . --out=- tool.wat -w src", 2, "\0-w\0src\0<a>"),
-        ("run --module formatter --out - -- -w src", 2, "\0-w\0src\0<a>"),
-        ("tool.wat -l src", 1, "\0-l\0src\0<a>"),
-        ("run --module formater input --out -", 1, "\0<input>"),
-        ("run fromatter input --out -", 1, "\0<input>"),
-    ] {
+    for line in ["run tool.wat -l", "run tool.wat -- -l", "run --dir . tool.wat", "tool.wat -l"] {
         let outputs = follow_advice(&here, line);
         assert!(
-            outputs.len() == count && outputs.iter().all(|it| it.ends_with(end)),
+            matches!(&outputs[..], [exec, run]
+                if exec.ends_with("\0-l\0") && run.ends_with("\0-l\0<input>")),
             "{line}: {outputs:?}"
         );
     }
+    for line in ["run --module formater input --out -", "run fromatter input --out -"] {
+        let outputs = follow_advice(&here, line);
+        assert!(matches!(&outputs[..], [run] if run.ends_with("\0<input>")), "{line}: {outputs:?}");
+    }
+    here.run("run tool.wat --quorun 2").is_error("a similar argument exists: '--quorum'");
 }
 
 #[test]
