@@ -12,7 +12,7 @@ mod linker;
 
 use wasm_encoder::{CustomSection, Module, Section as _};
 
-pub use self::drivers::{DRIVER_SIGNS, UsualDriver};
+pub use self::drivers::{DRIVER_SIGNS, DetectedDriver, UsualDriver};
 pub use self::error::LibraryError;
 use self::function::SECTION;
 pub use self::function::{OtherFunction, linked_function, read_linked_function};

@@ -15,6 +15,14 @@ pub enum UsualDriver {
     LibFuzzer,
 }
 
+/// The driver that a module's imports and exports call for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DetectedDriver {
+    pub driver: UsualDriver,
+    /// Whether the module runs without the driver too.
+    pub has_entry_point: bool,
+}
+
 impl UsualDriver {
     pub fn named(name: &str) -> Option<Self> {
         match name {
@@ -40,13 +48,14 @@ impl UsualDriver {
         }
     }
 
-    /// Returns the driver for a module in binary format, and whether it runs without that too.
-    pub fn of(module: &[u8]) -> Option<(Self, bool)> {
+    /// Returns the driver for a module in binary format.
+    pub fn detect(module: &[u8]) -> Option<DetectedDriver> {
         let module = CoreModule::parse(module).ok()?;
         let exports = |name| module.exports.iter().any(|export| export.name == name);
         if module.imports.iter().any(|import| import.module == EXTISM_MODULE) {
-            return Some((Self::Extism, false));
+            return Some(DetectedDriver { driver: Self::Extism, has_entry_point: false });
         }
-        exports(FUZZ_ENTRY).then(|| (Self::LibFuzzer, exports("run") || exports("_start")))
+        let has_entry_point = exports("run") || exports("_start");
+        exports(FUZZ_ENTRY).then_some(DetectedDriver { driver: Self::LibFuzzer, has_entry_point })
     }
 }

@@ -103,10 +103,13 @@ impl LinkOrder {
         let driver = match (&self.driver, self.built_in.as_deref().and_then(UsualDriver::named)) {
             (Some(driver), _) => driver,
             (None, Some(built_in)) => built_in.text(version).as_bytes(),
-            (None, None) => match UsualDriver::of(library).ok_or(NotLinked::NoDriver)? {
-                (_, true) => return Err(NotLinked::RunsWithout),
-                (usual, false) => usual.text(version).as_bytes(),
-            },
+            (None, None) => {
+                let detected = UsualDriver::detect(library).ok_or(NotLinked::NoDriver)?;
+                if detected.has_entry_point {
+                    return Err(NotLinked::RunsWithout);
+                }
+                detected.driver.text(version).as_bytes()
+            }
         };
         to_binary(driver).map_err(|error| NotLinked::Refused(format!("in the driver, {error}")))
     }
