@@ -11,7 +11,7 @@ use std::io::{IsTerminal as _, stdout};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
-use similar::{ChangeTag, TextDiff};
+use similar::TextDiff;
 
 use super::changes::{GuestChange, TreeEntry};
 use crate::{print, printable};
@@ -134,11 +134,6 @@ fn diff_of(change: &GuestChange<'_>, is_patch: bool) -> anyhow::Result<FileDiff>
     for hunk in diff.unified_diff().iter_hunks() {
         writeln!(text, "{}", hunk.header())?;
         for line in hunk.iter_changes() {
-            let sign = match line.tag() {
-                ChangeTag::Equal => ' ',
-                ChangeTag::Delete => '-',
-                ChangeTag::Insert => '+',
-            };
             // A carriage return at the end of a line hides nothing.
             let (content, end) = match line.value().strip_suffix("\r\n").filter(|_| is_patch) {
                 Some(content) => (content, "\r\n"),
@@ -146,7 +141,7 @@ fn diff_of(change: &GuestChange<'_>, is_patch: bool) -> anyhow::Result<FileDiff>
             };
             let safe = escaped(content);
             is_exact &= safe == content;
-            write!(text, "{sign}{safe}{end}")?;
+            write!(text, "{}{safe}{end}", line.tag())?;
             if !line.value().ends_with('\n') {
                 text.push_str("\n\\ No newline at end of file\n");
             }

@@ -16,17 +16,26 @@ use compute_sandbox::process::{StandardStream, take_frame};
 /// The streams arrive several times: from the run without standard input, from the run with it, and
 /// with each result. All are beginnings of the same bytes, because runs are deterministic.
 pub struct StreamPrinter {
-    /// For each stream, the bytes that are printed, and those that have arrived this time.
-    printed: [usize; 2],
-    arrived: [usize; 2],
-    is_escaped: [bool; 2],
+    stdout: StreamReplay,
+    stderr: StreamReplay,
+}
+
+struct StreamReplay {
+    /// The bytes that are printed, and those that have arrived this time.
+    printed: usize,
+    arrived: usize,
+    /// Whether control characters are escaped.
+    escapes: bool,
 }
 
 impl StreamPrinter {
     /// A guest may not control a terminal that then shows its diff, because it could hide that.
     pub fn new(has_diff: bool) -> Self {
-        let is_terminal = [io::stdout().is_terminal(), io::stderr().is_terminal()];
-        Self { printed: [0; 2], arrived: [0; 2], is_escaped: is_terminal.map(|it| it && has_diff) }
+        let replay = |escapes| StreamReplay { printed: 0, arrived: 0, escapes };
+        Self {
+            stdout: replay(has_diff && io::stdout().is_terminal()),
+            stderr: replay(has_diff && io::stderr().is_terminal()),
+        }
     }
 
     /// Runs a guest, and prints its streams meanwhile. Those of a known result come with it.
@@ -35,7 +44,7 @@ impl StreamPrinter {
         client: &BatchClient,
         request: BatchRequest,
     ) -> anyhow::Result<RunAnswer> {
-        self.arrived = [0; 2];
+        self.rewind();
         let mut transcript = Vec::new();
         let written = |part: &[u8]| {
             transcript.extend_from_slice(part);
@@ -47,27 +56,37 @@ impl StreamPrinter {
             Ok(())
         };
         let answer = run_one_streamed(client, request, written).await?.result?;
-        self.arrived = [0; 2];
+        self.rewind();
         for (stream, bytes) in ChangesArchive::of(&answer.result)?.streams().stretches() {
             self.print(stream, bytes)?;
         }
         Ok(answer)
     }
 
+    fn rewind(&mut self) {
+        self.stdout.arrived = 0;
+        self.stderr.arrived = 0;
+    }
+
     fn print(&mut self, stream: StandardStream, bytes: &[u8]) -> anyhow::Result<()> {
-        let index = stream as usize;
-        let new = bytes.get(self.printed[index] - self.arrived[index]..).unwrap_or_default();
-        self.arrived[index] += bytes.len();
-        self.printed[index] += new.len();
-        let new = match self.is_escaped[index] {
+        match stream {
+            StandardStream::Output => print(&self.stdout.advance(bytes)),
+            StandardStream::Error => io::stderr()
+                .write_all(&self.stderr.advance(bytes))
+                .context("cannot write to standard error"),
+        }
+    }
+}
+
+impl StreamReplay {
+    /// Counts bytes that have arrived, and returns the part that is not printed yet.
+    fn advance<'a>(&mut self, bytes: &'a [u8]) -> Cow<'a, [u8]> {
+        let new = bytes.get(self.printed - self.arrived..).unwrap_or_default();
+        self.arrived += bytes.len();
+        self.printed += new.len();
+        match self.escapes {
             true => Cow::Owned(escaped(&String::from_utf8_lossy(new)).into_bytes()),
             false => Cow::Borrowed(new),
-        };
-        match stream {
-            StandardStream::Output => print(&new),
-            StandardStream::Error => {
-                io::stderr().write_all(&new).context("cannot write to standard error")
-            }
         }
     }
 }
