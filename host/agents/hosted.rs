@@ -18,6 +18,7 @@ use crate::workspace::Workspace;
 use compute_base::digest::Digest;
 use compute_base::shares::{Pool, Share};
 use compute_base::tenant::Tenant;
+use compute_base::walk::entries_below;
 use compute_interface::pools::ServicePools;
 use compute_interface::problem::HttpProblem;
 
@@ -139,15 +140,10 @@ impl HostedSession {
     /// Returns all files and directories, also those of the journal, each after its directory.
     pub fn entries(&self) -> io::Result<Vec<(PathBuf, fs::Metadata)>> {
         let mut entries = Vec::new();
-        let mut waiting = vec![PathBuf::new()];
-        while let Some(directory) = waiting.pop() {
-            for entry in fs::read_dir(self.path().join(&directory))? {
-                let entry = entry?;
-                let path = directory.join(entry.file_name());
-                let metadata = entry.metadata()?;
-                waiting.extend(metadata.is_dir().then(|| path.clone()));
-                entries.push((path, metadata));
-            }
+        for entry in entries_below(self.path()) {
+            let entry = entry?;
+            let path = entry.path().strip_prefix(self.path()).map_err(io::Error::other)?;
+            entries.push((path.to_owned(), entry.metadata()?));
         }
         Ok(entries)
     }

@@ -249,9 +249,7 @@ impl Journal {
         let directory = self.directory.join(FILES);
         let mut copy = temporary_in(&directory)?;
         let (bytes, digest) = append(file, copy.as_file_mut())?;
-        copy.as_file().sync_all()?;
-        copy.persist(self.copy_path(&digest))?;
-        private_file::sync_directory(&directory)?;
+        private_file::persist_durably(copy, &self.copy_path(&digest))?;
         Ok((bytes, digest))
     }
 

@@ -22,6 +22,7 @@ pub mod round_robin;
 pub mod semaphore;
 pub mod process;
 pub mod pause;
+pub mod walk;
 pub mod private_file;
 pub mod file_lock;
 pub mod node_files;

@@ -24,6 +24,7 @@ use parking_lot::Mutex;
 use self::mounts::MountTable;
 pub use self::mounts::unescaped;
 use crate::private_file;
+use crate::walk::entries_below;
 
 /// Data directories that this process uses, and secrets that their configs name.
 static IN_USE: Mutex<Vec<PathBuf>> = Mutex::new(Vec::new());
@@ -231,22 +232,12 @@ impl NodeFiles {
 
     fn inodes(&self) -> &HashSet<FileId> {
         self.inodes.get_or_init(|| {
-            let mut inodes = HashSet::new();
             let directories = self.in_use.iter().map(|(path, _)| path);
-            let mut waiting: Vec<PathBuf> =
-                directories.flat_map(|path| [path.join("state"), path.join("cache")]).collect();
-            while let Some(directory) = waiting.pop() {
-                // Files come and go meanwhile.
-                for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-                    let Ok(metadata) = entry.metadata() else { continue };
-                    if metadata.is_dir() {
-                        waiting.push(entry.path());
-                    } else {
-                        inodes.insert(id_of(&metadata));
-                    }
-                }
-            }
-            inodes
+            let tops = directories.flat_map(|path| [path.join("state"), path.join("cache")]);
+            // Files come and go meanwhile.
+            let entries = tops.flat_map(|top| entries_below(&top)).flatten();
+            let files = entries.filter(|entry| !entry.file_type().is_dir());
+            files.filter_map(|file| Some(id_of(&file.metadata().ok()?))).collect()
         })
     }
 }

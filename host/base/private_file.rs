@@ -156,6 +156,13 @@ pub fn persist_new(file: NamedTempFile, path: &Path) -> io::Result<()> {
     Err(error)
 }
 
+/// Gives a temporary file the name `path`. Its bytes are durable first, and then its name.
+pub fn persist_durably(file: NamedTempFile, path: &Path) -> io::Result<()> {
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    sync_directory_of(path)
+}
+
 /// Replaces the file's content with `bytes`, completely or not at all.
 pub fn replace(path: &Path, bytes: &[u8]) -> io::Result<()> {
     write_temporary(path, bytes)?.persist(path)?;

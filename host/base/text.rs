@@ -6,7 +6,7 @@ mod encoding;
 use std::ffi::OsStr;
 use std::fmt::Display;
 
-pub use self::encoding::{NotText, decoded, decoded_of_windows, plain};
+pub use self::encoding::{NotText, decoded, decoded_lossy};
 pub(crate) use self::encoding::{filled_lines, plain_lines};
 pub use compute_proof::explained;
 pub use compute_proof::shown::printable;

@@ -84,7 +84,7 @@ impl ClusterAccess {
     fn read_file(path: &Path) -> Result<Self, AccessError> {
         let bytes = private_file::read_shared_secret(path, FILE_BYTES_MAX)
             .map_err(|cause| AccessError::Read { path: path.to_owned(), cause })?;
-        let access: Option<Self> = serde_json::from_slice(&text::plain(bytes)).ok();
+        let access: Option<Self> = serde_json::from_str(&text::decoded_lossy(&bytes)).ok();
         let access = access.ok_or_else(|| AccessError::NotAnAccess { path: path.to_owned() })?;
         Ok(Self { file: Some(path.to_owned()), ..access })
     }

@@ -82,10 +82,9 @@ fn names_on_lines(list: &[u8]) -> anyhow::Result<Vec<PathBuf>> {
         Ok(text) => text.into_bytes(),
         // Names of files can have any encoding.
         Err(NotText::CodePage(_)) => list.to_owned(),
-        Err(NotText::Binary) => bail!(
-            "it has zero bytes, and a name on each line is expected; use --files0-from for a list \
-            of `find -print0`"
-        ),
+        Err(error @ NotText::ZeroBytes) => {
+            bail!("{error}, or use --files0-from for a list of `find -print0`")
+        }
         Err(error) => return Err(error.into()),
     };
     let lines = text.split(|byte| *byte == b'\n').filter(|line| !line.trim_ascii().is_empty());
@@ -149,7 +148,7 @@ mod tests {
             let error = names_before_zeros(list).unwrap_err().to_string();
             assert!(error.contains("use --files-from"), "{error}");
         }
-        let error = names_on_lines(b"./a\0./b\0").unwrap_err().to_string();
+        let error = names_on_lines(b"a\0\xe9\0").unwrap_err().to_string();
         assert!(error.contains("use --files0-from"), "{error}");
         assert_eq!(names_before_zeros(b"a\nb\0c").unwrap(), paths(["a\nb", "c"]));
         assert!(names_before_zeros(b"a\0\0b").unwrap_err().to_string().contains("entry 2"));

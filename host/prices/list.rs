@@ -7,6 +7,7 @@ mod table;
 use std::fmt;
 use std::str::FromStr;
 
+use encoding_rs::WINDOWS_1252;
 use serde::Deserialize;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
@@ -16,7 +17,7 @@ use self::price_text::PriceText;
 pub use self::table::OfferTable;
 use super::offer::{Lane, Price, ProviderName};
 use super::operations::NewOffer;
-use crate::base::text::{self, explained};
+use crate::base::text::{self, NotText, explained};
 
 /// Limit on the offers of one list. No more than [`super::Settings::WINDOW_MAX`] ever count in a
 /// lane, and 100 by default.
@@ -172,12 +173,17 @@ pub fn parse_csv(bytes: &[u8]) -> Result<OfferTable, NotAList> {
     table::parse(&decode(bytes)?)
 }
 
-/// Returns the text. All that counts in a list is ASCII, so text in a code page is read, too.
+/// Returns the text. Excel exports CSV in a code page. Only currency signs and spaces count beyond
+/// ASCII, so Windows-1252 stands for all code pages.
 fn decode(bytes: &[u8]) -> Result<String, NotAList> {
     if WORKBOOKS.iter().any(|start| bytes.starts_with(start)) {
         return Err(NotAList("this is a workbook; save its sheet as CSV".to_owned()));
     }
-    text::decoded_of_windows(bytes).map_err(|error| NotAList(error.to_string()))
+    let text = match text::decoded(bytes) {
+        Err(NotText::CodePage(_)) => text::decoded(WINDOWS_1252.decode(bytes).0.as_bytes()),
+        text => text,
+    };
+    text.map_err(|error| NotAList(error.to_string()))
 }
 
 #[cfg(test)]
@@ -208,7 +214,6 @@ mod tests {
             csv.as_bytes(),
             format!("\u{feff}{csv}").as_bytes(),
             &utf_16,
-            &utf_16[2..],
             csv.replacen("\n", "\n  \n", 1).as_bytes(),
             format!("sep=,\r\n{csv}").as_bytes(),
             format!(r#"[{},{{"price":"9"}}]"#, first.replace("120", "120.0")).as_bytes(),
@@ -244,6 +249,7 @@ mod tests {
             ("price;lane\n1;all\n2,5;all\n", "line 3: \"2,5\": a price is a whole number"),
             ("price,lane\n1,all\n,all\n", "line 3: \"\": a price is a whole number"),
             ("price,provider\n1,Anna B\n", "line 2: \"Anna B\": a provider's name"),
+            ("p\0r\0", "the file has zero bytes, so it is binary, UTF-32, or UTF-16 without"),
             ("PK\u{3}\u{4}", "this is a workbook; save its sheet as CSV"),
         ] {
             let message = message(text);

@@ -102,7 +102,8 @@ impl ProofFile {
     pub fn read(file: &Path) -> io::Result<Result<Self, DecodeError>> {
         let bytes_max = JSON_BYTES_MAX.max(CERTIFICATE_BYTES_MAX) as u64;
         let bytes = private_file::read_shared(file, bytes_max)?;
-        let bytes = text::plain(bytes);
+        // A proof is binary, or JSON.
+        let bytes = text::decoded(&bytes).map_or(bytes, String::into_bytes);
         Ok(if Agreement::is_begun_by(&bytes) {
             Certificate::from_bytes(&bytes).map(Self::Certificate)
         } else {

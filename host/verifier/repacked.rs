@@ -200,8 +200,9 @@ fn is_evidence(head: &[u8]) -> bool {
     /// A byte order mark, blank lines, or a line that a shell has added.
     const STRAY_BYTES_MAX: usize = 64;
     let first = |bytes: usize| &head[..head.len().min(bytes)];
-    let start = text::plain(first(HEAD_BYTES as usize).to_vec());
-    let start = String::from_utf8_lossy(&start);
+    let text = text::decoded_lossy(first(HEAD_BYTES as usize));
+    // ASCII in UTF-16 without a byte order mark has a zero byte beside each letter.
+    let start = text.replace('\0', "");
     let start = start.trim_start();
 
     let has_magic = PROOF_MAGICS.iter().any(|magic| has(first(STRAY_BYTES_MAX), magic));
@@ -211,7 +212,7 @@ fn is_evidence(head: &[u8]) -> bool {
     let is_response = start.starts_with("HTTP/") && start.contains("\nslice-proof:");
     let is_page = start.contains(" – Check a proof</title>")
         || has(head, "\"></script><script type=\"text/plain\" data-name=\"");
-    is_response || if start.contains('\0') { has_magic } else { is_json || is_manifest || is_page }
+    is_response || is_json || is_manifest || if text.contains('\0') { has_magic } else { is_page }
 }
 
 /// Recognises an entry whose content is encrypted, damaged or cut off.

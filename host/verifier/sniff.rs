@@ -39,7 +39,7 @@ impl PathKind {
         let mut bytes = Vec::new();
         // The reader of the file reports an error.
         let _ = open_regular(path).and_then(|file| file.take(HEAD_BYTES).read_to_end(&mut bytes));
-        let head = String::from_utf8_lossy(&text::plain(bytes)).into_owned();
+        let head = text::decoded_lossy(&bytes);
         let is_named = has_extension(path, "certificate")
             || has_extension(path, "proof")
             || has_extension(&path.with_extension(""), "proof");

@@ -7,6 +7,7 @@ use std::path::Path;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use compute_base::digest::Digest;
+use compute_base::walk::entries_below;
 use compute_commands::guest::not_found;
 use compute_interface::figures;
 use compute_jobs::job::{USER_NAMES, Workload};
@@ -175,10 +176,7 @@ fn show(
 
 /// Adds up the files below a directory, without following the links in it.
 fn bytes_below(directory: &Path) -> u64 {
-    let bytes = |entry: std::fs::DirEntry| match entry.metadata() {
-        Ok(found) if found.is_dir() => bytes_below(&entry.path()),
-        // Another process may have removed the file.
-        found => found.map_or(0, |found| found.len()),
-    };
-    directory.read_dir().into_iter().flatten().flatten().map(bytes).fold(0, u64::saturating_add)
+    // Another process may remove files meanwhile.
+    let entries = entries_below(directory).flatten().filter_map(|entry| entry.metadata().ok());
+    entries.filter(|found| !found.is_dir()).map(|file| file.len()).fold(0, u64::saturating_add)
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, anyhow, ensure};
 use compute_base::digest::Digest;
 use compute_base::private_file;
-use compute_base::text::decoded;
+use compute_base::text::{decoded, decoded_lossy};
 use toml::de::{DeTable, DeValue};
 
 use super::tokens::TokenEntry;
@@ -123,9 +123,7 @@ impl ConfigFile {
             let mut file = private_file::temporary_in(directory, ".config-")?;
             file.write_all(self.text.as_bytes())?;
             file.as_file().set_permissions(self.path.metadata()?.permissions())?;
-            file.as_file().sync_all()?;
-            file.persist(&self.path)?;
-            private_file::sync_directory(directory)
+            private_file::persist_durably(file, &self.path)
         };
         write().with_context(|| format!("cannot write `{}`", self.path.display()))
     }
@@ -147,7 +145,8 @@ impl ConfigFile {
 /// a file is parsed alone, under the header of its table.
 pub fn token_hashes(path: &Path, name: &str) -> Vec<Digest> {
     let bytes = private_file::read_shared(path, FILE_BYTES_MAX).unwrap_or_default();
-    let text = decoded(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+    // A wrong encoding must not prevent a revocation.
+    let text = decoded(&bytes).unwrap_or_else(|_| decoded_lossy(&bytes).replace('\0', ""));
     let hash_in = |table: toml::Table| -> Option<Digest> {
         table.get("tokens")?.get(name)?.get("hash")?.as_str()?.parse().ok()
     };

@@ -325,7 +325,7 @@ impl Keyring {
 pub fn read_rotation(file: &Path) -> Result<Rotation, KeyError> {
     let path = file.to_owned();
     match private_file::read_shared(file, ROTATION_BYTES_MAX) {
-        Ok(bytes) => Rotation::read(&text::plain_lines(bytes))
+        Ok(bytes) => Rotation::read(text::plain_lines(&bytes).as_bytes())
             .map_err(|cause| KeyError::Rotation { path, cause }),
         Err(cause) => Err(KeyError::Io { path, cause }),
     }
@@ -335,7 +335,7 @@ pub fn read_rotation(file: &Path) -> Result<Rotation, KeyError> {
 fn read_key(path: &Path) -> Result<Option<KeyFile>, KeyError> {
     let at = path.to_owned();
     match private_file::read(path, KEY_FILE_BYTES_MAX) {
-        Ok(bytes) => KeyFile::read(&text::plain_lines(bytes))
+        Ok(bytes) => KeyFile::read(text::plain_lines(&bytes).as_bytes())
             .map(Some)
             .map_err(|cause| KeyError::Damaged { path: at, cause }),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

@@ -1,7 +1,6 @@
 //! `node account statement check`.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
@@ -9,6 +8,7 @@ use compute_base::digest::Digest;
 use compute_base::key::{Keyring, PublicKey};
 use compute_base::node_files::read_up_to;
 use compute_base::text::{decoded, printable};
+use compute_base::walk::entries_below;
 use compute_interface::terminal::{ExitStatus, print, print_error, print_one};
 use compute_proof::Claim;
 
@@ -175,16 +175,14 @@ fn read_statements(file: &Path) -> anyhow::Result<Vec<SignedStatement>> {
 }
 
 fn read_proofs<S: ProofSampling>(directory: &Path, proofs: &mut SavedProofs) -> anyhow::Result<()> {
-    for entry in fs::read_dir(directory)? {
+    for entry in entries_below(directory) {
         let entry = entry?;
         let path = entry.path();
-        if entry.file_type()?.is_dir() {
-            read_proofs::<S>(&path, proofs)?;
-        } else if path.extension().is_some_and(|extension| extension == "proof") {
-            match S::claims_in(&path) {
+        if !entry.file_type().is_dir() && path.extension().is_some_and(|it| it == "proof") {
+            match S::claims_in(path) {
                 Ok(found) => {
                     for claim in found {
-                        proofs.files.insert(claim.digest(), path.clone());
+                        proofs.files.insert(claim.digest(), path.to_owned());
                         proofs.claims.insert(claim.digest(), claim);
                     }
                 }

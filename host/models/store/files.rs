@@ -39,13 +39,11 @@ impl ModelFiles {
         let copied = || {
             let mut file = private_file::temporary_in(&self.directory, TEMPORARY)?;
             io::copy(&mut File::open(from)?, file.as_file_mut())?;
-            file.as_file().sync_all()?;
             let (copied, _) = digest_of(file.path()).map_err(io::Error::other)?;
             if copied != *digest {
                 return Err(io::Error::other("it changed while it was copied"));
             }
-            file.persist(self.path(digest))?;
-            private_file::sync_directory(&self.directory)
+            private_file::persist_durably(file, &self.path(digest))
         };
         copied().map_err(ModelsError::at(from))
     }

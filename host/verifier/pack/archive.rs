@@ -85,8 +85,9 @@ impl UnpackedFiles {
         }
         let json = open_regular(&self.top.join(PackManifest::NAME))?;
         let json = read_up_to(json, MANIFEST_BYTES_MAX).context("its `pack.json` is damaged")?;
+        let json = text::decoded(&json).context("its `pack.json` is damaged")?;
         let path_of = |name: &str| paths.get(name).cloned().unwrap_or_else(|| self.top.join(name));
-        self.files = held_files(&read_manifest(&text::plain(json))?, path_of, parts);
+        self.files = held_files(&read_manifest(json.as_bytes())?, path_of, parts);
 
         let is_proof = |file: &&PathBuf| is_proof_of(&self.files.proof, file, || is_response(file));
         let proofs = self.uncovered.iter().filter(is_proof).flat_map(|file| proofs_in(file));

@@ -23,7 +23,9 @@ const PAGE_BYTES_MAX: u64 = 2 * PACKED_BYTES_MAX;
 impl UnpackedFiles {
     /// Extracts a page, and adds the parts of its job to `parts`.
     pub(super) fn read_page(&mut self, path: &Path, parts: &mut JobParts) -> anyhow::Result<()> {
-        let html = String::from_utf8(text::plain(read_shared(path, PAGE_BYTES_MAX)?))?;
+        // A browser decodes a page in the same way.
+        let html = text::decoded_lossy(&read_shared(path, PAGE_BYTES_MAX)?).replace("\r\n", "\n");
+        let html = html.replace('\r', "\n");
         ensure!(
             !html.contains(&format!("{STATIC_TITLE}</title>")),
             "it has only what it shows, so it cannot be rerun; ask its sender for a pack"

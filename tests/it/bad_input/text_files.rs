@@ -28,6 +28,19 @@ fn a_config_is_read_in_each_encoding_that_shows_itself() {
     let ran = here.run("compute run transcode.slice");
     let message = "config.toml:2: line 2 is not valid UTF-8";
     assert!(ran.stderr.contains(message) && ran.stderr.contains("save it as UTF-8"), "{ran:?}");
+    here.config(&utf_16(text)[2..]);
+    let ran = here.run("compute run transcode.slice");
+    ran.is_error("UTF-16 without a byte order mark; save it as UTF-8");
+}
+
+#[test]
+fn a_config_in_another_encoding_prevents_no_revocation() {
+    let here = Workplace::new();
+    assert_eq!(here.run("token new leaked --permission run --save").code, 0);
+    let text = fs::read_to_string(here.path("node-data/config.toml")).unwrap();
+    here.config(&utf_16(&text)[2..]);
+    let ran = here.run("token revoke leaked");
+    assert!(ran.code == 0 && ran.stderr.contains("the revocation is permanent"), "{ran:?}");
 }
 
 #[test]
@@ -72,6 +85,9 @@ fn a_proof_saved_by_another_shell_is_valid() {
     here.file("saved.json", utf_16(&json));
     let ran = here.run("compute proof validate saved.json");
     assert_eq!(ran.code, 0, "{ran:?}");
+    // Without its byte order mark, the proof must not pass as a slice.
+    here.file("unmarked.json", &utf_16(&json)[2..]);
+    here.run("verify unmarked.json").is_error("is no slice");
 }
 
 #[test]
