@@ -146,7 +146,6 @@ impl SellerSession {
         };
         let job = &post.job.expected;
         let mut needs_all = false;
-        let mut interruptions = 0;
         loop {
             let mut order =
                 retried(|| payer.open(&self.seller.api, post.job, needs_all, earlier)).await?;
@@ -165,11 +164,6 @@ impl SellerSession {
                 Some("cost_max") if was_all => bail!(payer.cap_is_spent()),
                 Some("cost_max" | "order_stopped") if !was_all => {
                     needs_all = true;
-                    continue;
-                }
-                // Each attempt is an order of its own there, and may be charged.
-                _ if !payer.has_keys() && is_interruption(&error) && interruptions == 0 => {
-                    interruptions += 1;
                     continue;
                 }
                 _ => {}
@@ -197,7 +191,7 @@ impl SellerSession {
             let is_interrupted = sent.as_ref().is_err_and(is_interruption);
             cost = stated.or(cost.filter(|_| sent.is_err() && !is_interrupted));
             let mut error = match sent {
-                Err(error) if payer.has_keys() || !is_interrupted => error,
+                Err(error) => error,
                 sent => return (sent, cost),
             };
             let may_go_on = began.elapsed() >= LONG_ATTEMPT && ordered.elapsed() < REPEAT_WITHIN;

@@ -95,6 +95,12 @@ impl Payer {
         parallel: usize,
         state: &Path,
     ) -> anyhow::Result<Self> {
+        ensure!(
+            terms.account.key_lifetime_seconds > 0,
+            "the remote `{}` is older than 0.7.0, and would charge a repeated request again; have \
+            it upgraded",
+            seller.node.name
+        );
         let books = PurchaseLog::begin(state, &seller.node.key, &terms.account)?;
         books.add_prices(&terms.prices)?;
         Ok(Self {
@@ -106,11 +112,6 @@ impl Payer {
             bought: OnceLock::new(),
             running: Mutex::new(Some(HashSet::new())),
         })
-    }
-
-    /// Returns whether the seller charges the requests of one key once. Before 0.3, none does.
-    pub const fn has_keys(&self) -> bool {
-        self.terms.account.key_lifetime_seconds > 0
     }
 
     /// Returns the gas that the cap and the balance pay for in the most expensive lane.
@@ -149,7 +150,7 @@ impl Payer {
                 anyhow::bail!("{refusal}");
             }
             let rates = self.current_prices(job)?.lane_of(job).1;
-            let (key, paid) = match earlier.filter(|_| self.has_keys()) {
+            let (key, paid) = match earlier {
                 Some(Purchase { key, cost }) => (key.clone(), Some(*cost)),
                 None => {
                     let checked = self.check_estimate(api, job, rates, &cap).await;
@@ -280,7 +281,7 @@ impl Payer {
     /// Cancels the runs that would outlive the command, makes the books durable, and confirms the
     /// cost.
     pub async fn end(&self, api: &NodeClient) -> anyhow::Result<()> {
-        let running = self.running.lock().take().filter(|_| self.has_keys()).unwrap_or_default();
+        let running = self.running.lock().take().unwrap_or_default();
         let within = if running.is_empty() { CONFIRM_WITHIN } else { CANCEL_WITHIN };
         let deadline = Instant::now() + within;
         let cancel = async |key| api.call(&CancelOrder { key }).await;

@@ -119,3 +119,11 @@ fn a_repeat_is_cheap_also_if_another_machine_has_paid() {
         assert_eq!((ran.code, &*ran.stderr), (0, "cost: 0.00 EUR on `studio`\n"));
     }
 }
+
+#[test]
+fn a_seller_without_keys_gets_no_order() {
+    let trade = Trade::paying();
+    trade.relay(|_, honest| honest.replace("key_lifetime_seconds", "some_unknown_seconds"));
+    trade.buyer.run(&format!("{RUN} --cost-max 6")).is_error("older than 0.7.0");
+    assert_eq!(trade.used(), Money::ZERO);
+}

@@ -3,7 +3,7 @@
 use std::num::{NonZeroU8, NonZeroU64};
 use std::time::Duration;
 
-use compute_base::storage::{default_at_end, encode, encode_as};
+use compute_base::storage::{default_at_end, encode_as};
 use compute_base::time::millis;
 use compute_jobs::job::{
     OWNERS_MAX, OwnerName, Placement, Policy, Reuse, RunNames, RunOptions, Tenant,
@@ -28,9 +28,8 @@ pub struct TaskCounts {
     pub finished: u64,
 }
 
-/// Versions of a record with the name of a file, and with that of a module.
-const FILE_NAME_VERSION: u8 = 3;
-const MODULE_NAME_VERSION: u8 = 5;
+/// The version of a record that ends with the name of its module.
+const VERSION: u8 = 5;
 
 /// Bits of [`TaskRecord::packed_options`]. The first program wrote only `RUN_AGAIN`.
 const RUN_AGAIN: u8 = 1;
@@ -75,10 +74,10 @@ pub struct TaskRecord {
     /// Whether the input is still stored although the task has ended.
     #[serde(deserialize_with = "default_at_end")]
     pub keeps_input: bool,
-    /// Empty if only the module has a name.
-    #[serde(deserialize_with = "default_at_end", skip_serializing_if = "Option::is_none")]
+    /// Up to release 0.7.0, empty if only the module has a name.
+    #[serde(deserialize_with = "default_at_end")]
     file_name: Option<String>,
-    #[serde(deserialize_with = "default_at_end", skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "default_at_end")]
     module_name: Option<String>,
 }
 
@@ -114,18 +113,13 @@ impl TaskRecord {
             audit_one_in: task.options.policy.audit_one_in,
             price_max: task.options.policy.price_max,
             keeps_input: false,
-            file_name: file.or(module.and(Some(""))).map(str::to_owned),
+            file_name: file.map(str::to_owned),
             module_name: module.map(str::to_owned),
         }
     }
 
-    /// Uses the earliest version that has the record's fields, so that earlier releases read it.
     pub fn to_bytes(&self) -> Vec<u8> {
-        match (&self.file_name, &self.module_name) {
-            (_, Some(_)) => encode_as(MODULE_NAME_VERSION, self),
-            (Some(_), None) => encode_as(FILE_NAME_VERSION, self),
-            (None, None) => encode(self),
-        }
+        encode_as(VERSION, self)
     }
 
     /// Returns `None` if a stored name is invalid.
@@ -231,7 +225,7 @@ impl EndRecord {
 mod tests {
     use super::*;
     use compute_base::digest::Digest;
-    use compute_base::storage::decode;
+    use compute_base::storage::{decode, encode};
     use compute_proof::Blob;
 
     /// The program that wrote the former record knew no owners and no audits.
