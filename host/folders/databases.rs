@@ -4,7 +4,6 @@
 use std::ffi::OsStr;
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read as _};
-use std::os::fd::AsRawFd as _;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
@@ -22,14 +21,12 @@ pub const SQLITE: &[u8; 16] = b"SQLite format 3\0";
 const SUFFIXES: [&str; SLOTS] = ["", "-wal", "-journal", "-shm"];
 pub const SLOTS: usize = 4;
 pub const DATABASE: usize = 0;
+pub(crate) const WRITE_AHEAD_LOG: usize = 1;
 /// The first program that opens the database builds this file again, so it has no data.
 pub const SHARED_INDEX: usize = 3;
 
 /// The byte of the header that is 2 in WAL mode.
 const READ_VERSION: usize = 19;
-
-/// The `libc` crate lacks this command of `fcntl`.
-const F_SETSIG: libc::c_int = 10;
 
 pub fn is_database(path: &Path) -> bool {
     head_of(path) == Some(*SQLITE)
@@ -64,36 +61,6 @@ pub fn database_of(path: &Path) -> Option<(&Path, usize)> {
 pub fn is_in_use(database: &Path) -> bool {
     let wanted = Flock::from(FlockType::WriteLock);
     open(database).is_ok_and(|file| matches!(fcntl_getlk(file, &wanted), Ok(Some(_))))
-}
-
-/// Fails while a program has a database open without a lock. At its next query, that program looks
-/// for the journals by their names, and would pair its former database with the new ones.
-pub(crate) fn check_not_idle(database: &Path) -> io::Result<()> {
-    let is_idle = || {
-        !is_in_use(database)
-            && open(database).is_ok_and(|file| is_lease_refused(&file))
-            // A network file system may refuse each lease.
-            && tempfile::tempfile_in(database.parent().unwrap_or(database))
-                .is_ok_and(|unused| !is_lease_refused(&unused))
-    };
-    let mut pauses = RETRY_PAUSES.into_iter();
-    while is_idle() {
-        let reason = "a program has opened the database, and would mix two versions; it follows \
-            when that program closes it";
-        std::thread::sleep(pauses.next().ok_or_else(|| io::Error::other(reason))?);
-    }
-    Ok(())
-}
-
-/// Linux refuses a write lease while any user has the file open. A lease ends with its `file`.
-fn is_lease_refused(file: &File) -> bool {
-    // SAFETY: the descriptor is open, and both commands take a number. A program that opens the
-    // file meanwhile causes a signal, and the default one would end this process.
-    let status = unsafe {
-        libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG);
-        libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_WRLCK)
-    };
-    status != 0 && io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock
 }
 
 /// A POSIX lock, which SQLite respects. It ends when this process closes the database by any

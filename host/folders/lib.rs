@@ -32,6 +32,7 @@ mod copies;
 mod history;
 mod versions;
 mod retention;
+mod connections;
 mod merge;
 mod late;
 mod restore;

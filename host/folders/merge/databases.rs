@@ -14,9 +14,10 @@ use std::path::{Path, PathBuf};
 use anyhow::anyhow;
 
 use super::{EntryPlace, FolderMerge, KeptFile, StagedChange, Stages, split};
+use crate::connections::check_not_idle;
 use crate::databases::{
-    DATABASE, DatabaseLock, SHARED_INDEX, SLOTS, check_not_idle, database_of, files_of,
-    is_database, is_in_use, is_in_wal_mode,
+    DATABASE, DatabaseLock, SHARED_INDEX, SLOTS, database_of, files_of, is_database, is_in_use,
+    is_in_wal_mode,
 };
 use crate::digest::Digest;
 use crate::digest_at;
@@ -241,17 +242,24 @@ impl FolderMerge<'_> {
             self.stage_slot(unit, DATABASE)?;
             rustix::fs::syncfs(&self.staging.0).map_err(io::Error::from)?;
         }
-        let has_journal = (DATABASE + 1..SHARED_INDEX).any(|slot| unit.item(slot).is_some());
-        if has_journal || is_in_wal_mode(&old[DATABASE]) {
-            self.history.forget_files();
-            check_not_idle(&old[DATABASE])?;
-        }
+        self.check_connections(unit, &old)?;
         let has_companion = |slot: usize| unit.item(slot).is_some() || is_file_or_link(&old[slot]);
         if (DATABASE + 1..SLOTS).any(has_companion) {
             return self.replace_all(unit, &old);
         }
         let Some(entry) = unit.entry(DATABASE) else { return Ok(()) };
         self.place(entry, EntryPlace::Folder, &unit.new[DATABASE])
+    }
+
+    /// Fails while an idle connection could meet a journal of another version. In WAL mode, the
+    /// next program that reads a database creates one.
+    fn check_connections(&mut self, unit: &StagedUnit, old: &[PathBuf; SLOTS]) -> io::Result<()> {
+        let has_journal = (DATABASE + 1..SHARED_INDEX).any(|slot| unit.item(slot).is_some());
+        if has_journal || is_in_wal_mode(&old[DATABASE]) || is_in_wal_mode(&unit.new[DATABASE]) {
+            self.history.forget_files();
+            check_not_idle(self.above, &unit.path, &old[DATABASE])?;
+        }
+        Ok(())
     }
 
     /// Returns false, and changes nothing, unless the database can stay.
@@ -268,6 +276,10 @@ impl FolderMerge<'_> {
             || digest_at(&old[DATABASE]) != unit.item(DATABASE).and_then(FolderItem::digest)
         {
             return Ok(false);
+        }
+        // A database in WAL mode has waited for the connections to its former versions.
+        if !is_in_wal_mode(&old[DATABASE]) {
+            self.check_connections(unit, old)?;
         }
         let Some(lock) = DatabaseLock::exclusive(&old[DATABASE]) else { return Ok(false) };
         if Some(WriteStamp::of(&lock.0.metadata()?)) != stamp {

@@ -177,19 +177,51 @@ assert COPY.stat().st_ino == inode, "an unchanged database was copied"
 for copy_event in "read only", "write", "read and stay", "write and stay", "prune", "read", "crash":
     play("insert", copy_event)
 
-# A connection has no lock before its first query, and then looks for the journal by its name.
-for has_journal in True, False:
-    former_rows, idle = rows_of(COPY, "log"), sqlite3.connect(f"file:{COPY}?mode=ro", uri=True)
-    change_source("truncate")
-    if has_journal:
-        change_source("insert")
+
+def check_waiting(connection, former_rows):
     succeed("laptop", "courier", "send", "field", "--incremental")
     succeed("laptop", "courier", "export", "stick")
     waiting = run("office", "courier", "import", "stick")
     assert waiting.returncode == 1 and "has opened the database" in waiting.stderr, waiting
-    assert {row[0] for row in idle.execute("select * from log")} == former_rows
+    assert {row[0] for row in connection.execute("select * from log")} == former_rows
+
+
+def deliver_at_once():
+    said = deliver(None)
+    assert snapshot(COPY) == snapshot(SOURCE), said
+
+
+# A connection has no lock before its first query, and then looks for the journal by its name. In a
+# pool, another connection has a lock meanwhile.
+for has_journal, is_pool in itertools.product([True, False], repeat=2):
+    print("idle", has_journal, is_pool, flush=True)
+    if is_pool:
+        use_copy("read and stay")
+    former_rows, idle = rows_of(COPY, "log"), sqlite3.connect(f"file:{COPY}?mode=ro", uri=True)
+    change_source("truncate")
+    if has_journal:
+        change_source("insert")
+    check_waiting(idle, former_rows)
+    # Connections that have made a query hold nothing back, also after they are displaced.
+    for _ in range(2):
+        deliver_at_once()
+        change_source("insert")
     idle.close()
+    end_programs()
     play("insert", "nothing")
+
+# With a rollback journal, each query looks for it, also in a database that was replaced or kept.
+for copy_event, source_event in itertools.product(["read and stay", "write and stay"], ["hot journal", "insert"]):
+    print("replaced", copy_event, source_event, flush=True)
+    play("no journal", "nothing")
+    use_copy(copy_event)
+    former_rows = rows_of(COPY, "log")
+    change_source("no journal")
+    deliver_at_once()
+    change_source(source_event)
+    check_waiting(open_programs[0][0], former_rows)
+    end_programs()
+    deliver_at_once()
 
 # Not each architecture has the calls with a `?`.
 CALLS = ["?rename,?renameat", "renameat2", "linkat", "?unlink,unlinkat"]
