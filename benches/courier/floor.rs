@@ -141,7 +141,6 @@ pub fn measure(bundles: u64) {
             to: peer.clone(),
             delivery: delivery.clone(),
             signature,
-            name: None,
             version: None,
             repeated: None,
             content,

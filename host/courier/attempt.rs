@@ -63,7 +63,6 @@ pub enum AttemptOutcome {
 /// The carrier's signed statements for one attempt.
 struct CarrierStatements {
     signature: Signature,
-    name: Option<Vec<u8>>,
     version: Option<Vec<u8>>,
 }
 
@@ -104,7 +103,7 @@ impl AttemptFailure {
         match objection {
             ReplyObjection::Invalid(_) => Self { is_invalid_acknowledgement: true, ..failure },
             ReplyObjection::Early => Self { scope: FailureScope::Receipt, ..failure },
-            ReplyObjection::EarlierRelease | ReplyObjection::Diverged => {
+            ReplyObjection::Unconfirmed | ReplyObjection::Diverged => {
                 Self { scope: FailureScope::Receipt, retry_after: Some(OWNER_RETRY), ..failure }
             }
         }
@@ -182,7 +181,6 @@ impl Courier {
             let delivery = Delivery::of(&receipt, to.public_key, key.public());
             let signed = CarrierStatements {
                 signature: delivery.sign(&key),
-                name: receipt.name.as_ref().map(|name| name.sign(&delivery, &key)),
                 version: version.as_ref().map(|version| version.sign(&delivery, &key)),
             };
             (delivery, signed)
@@ -228,7 +226,7 @@ impl Courier {
         receipt: &Receipt,
         to: &Peer,
         delivery: &Delivery,
-        CarrierStatements { signature, name, version }: CarrierStatements,
+        CarrierStatements { signature, version }: CarrierStatements,
         repeated: Option<ReceiptId>,
     ) -> Result<Result<ForwardOutcome, AttemptFailure>, CourierError> {
         let bundle = receipt.bundle;
@@ -262,7 +260,6 @@ impl Courier {
             to: to.clone(),
             delivery: delivery.clone(),
             signature,
-            name,
             version,
             repeated,
             content,
@@ -277,7 +274,7 @@ impl Courier {
             Err(ForwardError::Refused { code: Some(code), .. })
                 if code == "malformed" && receipt.increment.is_some() =>
             {
-                Ok(Err(AttemptFailure::of_reply(to, &ReplyObjection::EarlierRelease)))
+                Ok(Err(AttemptFailure::of_reply(to, &ReplyObjection::Unconfirmed)))
             }
             sent => Ok(sent.map_err(|error| {
                 let mut failure = AttemptFailure::of(error, delivery, self.now_ms());

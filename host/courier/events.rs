@@ -305,8 +305,7 @@ pub(super) fn report_notices(
             DeliveryNotice::Unconfirmed { destination } => CourierEvent::Problem {
                 what: format!(
                     "`{}` has the bytes, but has not confirmed names, order, times and modes, so \
-                    private files may be readable there; its node is older than 0.5.0, or a proxy \
-                    removes headers; after that is fixed, `send --again` repeats a file",
+                    private files may be readable there; `send --again` repeats a file",
                     peer(destination)
                 ),
             },

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 pub use self::directory::{
     DirectoryError, DirectoryForwarder, ExportName, ExportedBundle, acknowledgements, clear,
-    deliveries, write_acknowledgement,
+    deliveries, is_earlier_export, write_acknowledgement,
 };
 pub use self::http::{HttpForwarder, HttpSetupError};
 use super::Peer;
@@ -36,9 +36,8 @@ pub struct OutboundBundle {
     pub delivery: Delivery,
     /// The carrier's signature of `delivery`.
     pub signature: Signature,
-    /// The name of the bundle's file, signed by the carrier ([`super::wire::BundleName::sign`]).
-    pub name: Option<Vec<u8>>,
-    /// Its version, signed by the carrier ([`super::wire::BundleVersion::sign`]).
+    /// The version of the bundle's file, signed by the carrier
+    /// ([`super::wire::BundleVersion::sign`]).
     pub version: Option<Vec<u8>>,
     /// The acknowledged receipt that this one repeats. A transport may ask about it first.
     pub repeated: Option<ReceiptId>,
@@ -73,7 +72,7 @@ pub enum ForwardOutcome {
 pub struct SignedReply {
     /// Empty for an increment that refers to content which the destination lacks.
     pub acknowledgement: Vec<u8>,
-    /// `None` if the bundle has no version, or the destination knows no versions.
+    /// `None` if the destination has stored no version with the bundle.
     pub confirmation: Option<Vec<u8>>,
     pub status: Option<Vec<u8>>,
 }

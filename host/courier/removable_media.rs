@@ -10,7 +10,7 @@ use tokio::task::JoinError;
 use super::events::{CourierEvent, report_notices};
 use super::forward::{
     DirectoryError, DirectoryForwarder, ExportName, ExportedBundle, acknowledgements, clear,
-    deliveries, write_acknowledgement,
+    deliveries, is_earlier_export, write_acknowledgement,
 };
 use super::inbox::InboxPass;
 use super::replies::ReplyObjection;
@@ -94,7 +94,7 @@ pub async fn import(
     for found in deliveries(directory)? {
         match found {
             Ok(exported) if exported.delivery.destination == courier.public_key() => {
-                match file_statement(&exported, &mut Vec::new()) {
+                match file_statement(&exported) {
                     Ok(FileStatement::Version(BundleVersion { increment: Some(span), .. })) => {
                         increments.push((span.last, exported));
                     }
@@ -139,7 +139,7 @@ async fn import_group(
     let (courier, directory) = (courier.clone(), directory.to_owned());
     let import = move || {
         let mut events = Vec::new();
-        let stored: Vec<_> = group.iter().map(|it| store(&courier, it, &mut events)).collect();
+        let stored: Vec<_> = group.iter().map(|it| store(&courier, it)).collect();
         for (exported, stored) in group.iter().zip(stored) {
             events.extend(write_reply(&courier, &directory, exported, stored));
         }
@@ -200,18 +200,14 @@ fn write_reply(
 }
 
 /// Stores a bundle. Returns its acknowledgement, and whether the bundle is new.
-fn store(
-    courier: &Arc<Courier>,
-    exported: &ExportedBundle,
-    events: &mut Vec<CourierEvent>,
-) -> Result<(Vec<u8>, bool), String> {
+fn store(courier: &Arc<Courier>, exported: &ExportedBundle) -> Result<(Vec<u8>, bool), String> {
     let refused = |refusal: DeliveryRefusal| refusal.to_string();
     let mut incoming =
         match courier.admit(exported.delivery.clone(), &exported.signature).map_err(refused)? {
             Admission::Already(acknowledgement) => return Ok((acknowledgement, false)),
             Admission::Open(incoming) => incoming,
         };
-    incoming.set_statement(file_statement(exported, events)?);
+    incoming.set_statement(file_statement(exported)?);
     let mut file = exported.open_bundle().map_err(|error| error.to_string())?;
     loop {
         let mut chunk = Vec::with_capacity(CHUNK_BYTES);
@@ -224,29 +220,14 @@ fn store(
     }
 }
 
-/// Reads what the carrier says about a bundle's file. An invalid name is only reported.
-fn file_statement(
-    exported: &ExportedBundle,
-    events: &mut Vec<CourierEvent>,
-) -> Result<FileStatement, String> {
-    let delivery = &exported.delivery;
-    if let Some(signed) = exported.signed_version().map_err(|error| error.to_string())? {
-        return FileStatement::of_version(&signed, delivery).map_err(|error| {
-            format!("its version is invalid: {error}; export it again on its carrier")
-        });
-    }
-    let reason = match exported.signed_name() {
-        Ok(None) => return Ok(FileStatement::None),
-        Ok(Some(signed)) => match FileStatement::of_name(&signed, delivery) {
-            Ok(statement) => return Ok(statement),
-            Err(error) => error.to_string(),
-        },
-        Err(error) => error.to_string(),
+/// Reads what the carrier says about a bundle's file.
+fn file_statement(exported: &ExportedBundle) -> Result<FileStatement, String> {
+    let Some(signed) = exported.signed_version().map_err(|error| error.to_string())? else {
+        let name = exported.earlier_name().map_err(|error| error.to_string())?;
+        return Ok(name.map_or(FileStatement::None, FileStatement::Name));
     };
-    let id = delivery.receipt;
-    let text = format!("the bundle of the receipt {id} is imported without a name: {reason}");
-    events.push(problem(&text));
-    Ok(FileStatement::None)
+    FileStatement::of_version(&signed, &exported.delivery)
+        .map_err(|error| format!("its version is invalid: {error}; export it again on its carrier"))
 }
 
 /// Credits an acknowledgement. Returns `None` if it is for another node, or has no effect.
@@ -283,7 +264,10 @@ fn credit_acknowledgement(
         );
         return Ok(Some(problem(&reason)));
     }
-    let version = courier.stated_version(&receipt, exported.destination);
+    let version = match is_earlier_export(directory, name) {
+        true => Ok(None),
+        false => courier.stated_version(&receipt, exported.destination),
+    };
     let judged = version.and_then(|it| courier.judge(&receipt, &exported, it.as_ref(), signed));
     let reply = match judged.map_err(CourierError::from)? {
         Ok(reply) => reply,

@@ -13,10 +13,11 @@ pub enum ReplyObjection {
     #[error("sent no valid acknowledgement: {0}")]
     Invalid(String),
     #[error(
-        "takes no increments: its node is of an earlier release than 0.6.0, or a proxy removes \
-        headers; have that fixed or leave out --incremental, then drop the receipt and send again"
+        "does not confirm this version of the file: its node is older than 0.7.0 or has rotated \
+        its key, or a proxy removes headers; have that fixed, and if this error stays, drop the \
+        receipt and send the file again"
     )]
-    EarlierRelease,
+    Unconfirmed,
     #[error("does not have all content of this increment yet")]
     Early,
     #[error(
@@ -40,14 +41,14 @@ impl Courier {
             Ok(status) => status.unwrap_or_default(),
             Err(reason) => return Ok(Err(ReplyObjection::Invalid(reason))),
         };
-        let verified = verify(reply, sent, version).map_err(ReplyObjection::Invalid);
+        let verified = verify(reply, sent, version);
         let verified = verified.map(|verified| VerifiedReply { is_unpublished, ..verified });
         let Some((span, version)) = receipt.increment.zip(receipt.version) else {
             return Ok(verified);
         };
         Ok(match report {
             Some(report) => self.take_report(sent, &version.file, span, report)?.and(verified),
-            None => verified.and(Err(ReplyObjection::EarlierRelease)),
+            None => verified.and(Err(ReplyObjection::Unconfirmed)),
         })
     }
 
@@ -85,19 +86,19 @@ fn verify(
     reply: &SignedReply,
     sent: &Delivery,
     version: Option<&BundleVersion>,
-) -> Result<VerifiedReply, String> {
+) -> Result<VerifiedReply, ReplyObjection> {
+    let invalid = |reason: &str| ReplyObjection::Invalid(reason.to_owned());
     let acknowledgement = Acknowledgement::from_bytes(&reply.acknowledgement)
-        .map_err(|error| format!("in its reply, {error}"))?;
+        .map_err(|error| invalid(&format!("in its reply, {error}")))?;
     if acknowledgement.delivery().destination != sent.destination {
-        return Err("its reply is signed with a key that is not the pinned one".to_owned());
+        return Err(invalid("its reply is signed with a key that is not the pinned one"));
     }
     if !acknowledgement.answers(sent) {
-        return Err("its reply acknowledges a different delivery".to_owned());
+        return Err(invalid("its reply acknowledges a different delivery"));
     }
-    let (Some(version), Some(confirmation)) = (version, &reply.confirmation) else {
-        return Ok(acknowledgement.into());
-    };
-    let newest = version.read_confirmation(confirmation, sent)?;
+    let Some(version) = version else { return Ok(acknowledgement.into()) };
+    let confirmation = reply.confirmation.as_ref().ok_or(ReplyObjection::Unconfirmed)?;
+    let newest = version.read_confirmation(confirmation, sent).map_err(ReplyObjection::Invalid)?;
     Ok(VerifiedReply {
         newest: Some(newest),
         is_as_stated: newest == version.newest,

@@ -32,7 +32,7 @@ use serde::Serialize;
 use tokio::sync::watch;
 use utoipa::{OpenApi, ToSchema};
 
-use super::sealed::{ACCEPTS_HEADER, SEALED_NAME};
+use super::sealed::SEALED_NAME;
 use super::wire::{Delivery, JoinRequest, Receipt, statement_in};
 use super::{Admission, Courier, DeliveryRefusal, FileStatement, IncomingBundle};
 use crate::base::blocking::blocking;
@@ -107,7 +107,7 @@ const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";
         ("Courier-Signature" = String, Header,
             description = "Signature of all these values by the carrier: 128 hexadecimal digits."),
         ("Courier-Name" = Option<String>, Header, nullable = false,
-            description = "Name of the bundle's file, signed by the carrier, in base64."),
+            description = "Ignored beside `Courier-Version`, and refused without it."),
         ("Courier-Version" = Option<String>, Header, nullable = false,
             description = "Name, order, time and mode of the file, signed by the carrier, in \
                 base64. The response then has this node's signed `Courier-Confirmation`."),
@@ -205,6 +205,7 @@ fn refusal_of(
     }
 }
 
+// A carrier of 0.7.0 seals no bundle for a node that lacks this route.
 /// Tells which bundles this node can open, besides plain files.
 #[utoipa::path(
     options, path = "/v1/courier/bundles", operation_id = "showAccepted", security(()),
@@ -212,8 +213,8 @@ fn refusal_of(
         headers(("Courier-Accepts" = String, description = "`sealed`: bundles that are encrypted \
             for this node.")))),
 )]
-pub async fn accepted() -> (StatusCode, [(HeaderName, &'static str); 1]) {
-    (StatusCode::NO_CONTENT, [(HeaderName::from_static(ACCEPTS_HEADER), SEALED_NAME)])
+pub async fn accepted() -> (StatusCode, [(&'static str, &'static str); 1]) {
+    (StatusCode::NO_CONTENT, [("courier-accepts", SEALED_NAME)])
 }
 
 /// Shows the number of bundles that the courier holds, and the credit it has earned.
@@ -303,21 +304,18 @@ fn parse(headers: &HeaderMap, length: &'static str) -> Result<(Delivery, Signatu
     Ok((delivery, parsed(headers, "courier-signature", "a signature")?))
 }
 
-/// Reads what the carrier says about the bundle's file. An invalid name of a former carrier is only
-/// logged, because a refusal would keep the bundle from arriving.
+/// Reads what the carrier says about the bundle's file.
 fn file_statement(headers: &HeaderMap, delivery: &Delivery) -> Result<FileStatement, HttpProblem> {
-    if let Some(signed) = statement_in(headers, "courier-version") {
-        return FileStatement::of_version(&signed, delivery).map_err(|error| {
+    match statement_in(headers, "courier-version") {
+        Some(signed) => FileStatement::of_version(&signed, delivery).map_err(|error| {
             HttpProblem::malformed(format!("the header `courier-version` is invalid: {error}"))
-        });
+        }),
+        None if headers.contains_key("courier-name") => Err(HttpProblem::malformed(
+            "a named bundle needs the header `courier-version`; upgrade the carrier to 0.7.0 or \
+            later, or let its proxy pass that header",
+        )),
+        None => Ok(FileStatement::None),
     }
-    let Some(signed) = statement_in(headers, "courier-name") else {
-        return Ok(FileStatement::None);
-    };
-    Ok(FileStatement::of_name(&signed, delivery).unwrap_or_else(|error| {
-        tracing::warn!("a bundle is received without the name of its file: {error}");
-        FileStatement::None
-    }))
 }
 
 /// Returns the only value of a header. `format` describes valid values, for the error.

@@ -47,9 +47,6 @@ const SEALED_PIECE_BYTES: usize = PIECE_BYTES + 16;
 /// Name that a sealed bundle has for its carriers.
 pub(crate) const SEALED_NAME: &str = "sealed";
 
-/// HTTP header by which a node tells that it can open sealed bundles. Its value is [`SEALED_NAME`].
-pub(crate) const ACCEPTS_HEADER: &str = "courier-accepts";
-
 /// Additional data of each piece but the last. So no bundle can end too early.
 const MORE: &[u8] = b"more";
 

@@ -8,7 +8,7 @@ use std::path::Path;
 use super::Courier;
 use super::sealed::{SEALED_NAME, SealedHeader};
 use super::store::{CourierStoreError, Received, ReceivedVersion, StatedFile, blob_of};
-use super::wire::{BundleName, BundleVersion, CourierFileId, Delivery, NotASignedName, Receipt};
+use super::wire::{BundleName, BundleVersion, CourierFileId, Delivery, Receipt};
 use crate::key::PublicKey;
 use crate::storage::{StorageError, WrittenFile};
 
@@ -16,17 +16,13 @@ use crate::storage::{StorageError, WrittenFile};
 #[derive(Clone)]
 pub enum FileStatement {
     None,
-    /// From a carrier that knows no versions.
+    /// From a medium that a release before 0.5.0 has written.
     Name(BundleName),
     Version(BundleVersion),
 }
 
 impl FileStatement {
-    pub fn of_name(signed: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
-        BundleName::read_signed(signed, delivery).map(Self::Name)
-    }
-
-    pub fn of_version(signed: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
+    pub fn of_version(signed: &[u8], delivery: &Delivery) -> Result<Self, &'static str> {
         BundleVersion::read_signed(signed, delivery).map(Self::Version)
     }
 

@@ -2,14 +2,13 @@
 //! `Delivery` is signed by its carrier and says what is delivered. An `Acknowledgement` is signed
 //! by the destination and says that it has stored the bundle durably. A `SignedRefusal` is signed
 //! by the destination and says that it will not store the bundle. A `BundleVersion` travels beside
-//! a delivery, and for former nodes a `BundleName`. A `BundleStatus` travels beside an
-//! acknowledgement. A `HeldBundle` answers a repeat. A `JoinRequest` redeems an invitation.
+//! a delivery, and a `BundleStatus` beside an acknowledgement. A `HeldBundle` answers a repeat. A
+//! `JoinRequest` redeems an invitation.
 
 mod name;
 mod version;
 mod receipt;
 mod delivery;
-mod signed_name;
 mod statement;
 mod acknowledgement;
 mod signed_version;
@@ -31,7 +30,6 @@ pub(crate) use self::receipt::{CLOCK_SET_MS, IdPrefix};
 pub use self::receipt::{Receipt, ReceiptId, ReceiptState, Sender};
 pub use self::refusal::SignedRefusal;
 pub(crate) use self::refusal::{REFUSAL_BYTES_MAX, is_refusal_code};
-pub(crate) use self::signed_name::{NotASignedName, SIGNED_NAME_BYTES_MAX};
 pub use self::signed_version::BundleVersion;
 pub(crate) use self::signed_version::{CONFIRMATION_BYTES_MAX, SIGNED_VERSION_BYTES_MAX};
 pub(crate) use self::statement::{NotAStatement, Statement};

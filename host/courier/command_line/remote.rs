@@ -11,11 +11,8 @@ use tokio_util::io::ReaderStream;
 use super::changes::PIECE_BYTES;
 use crate::args::SendArguments;
 use crate::base::time::millis;
-use crate::events::{CourierEvent, SendStatus};
+use crate::events::CourierEvent;
 use crate::routes::outbox::{OUTBOX_PATH, OutboxQuery, OutboxReply, headers_of};
-
-pub const KEEPS_NO_VERSIONS: &str = "the remote has an earlier version, which does not carry a \
-    file's time, its mode (even a private one) or the order of its versions; have it updated";
 
 /// Uploads a bundle, and returns its receipt.
 pub async fn send(
@@ -32,28 +29,10 @@ pub async fn send(
     }
     let body = Body::from_stream(ReaderStream::with_capacity(bundle, PIECE_BYTES));
     match client.json(client.send(request.body(body)?).await?).await? {
-        reply @ OutboxReply { sent: CourierEvent::Sent { .. }, .. } => Ok(reply),
-        _ => bail!("the response of the remote is no receipt; check its version"),
+        reply @ OutboxReply { sent: CourierEvent::Sent { .. }, keeps_versions: true } => Ok(reply),
+        _ => bail!(
+            "the remote is older than 0.7.0, and may drop this file or deliver it without its \
+            mode; have it upgraded, and send the file with --again"
+        ),
     }
-}
-
-/// Returns why a file may not arrive, if the remote knows a bundle by its bytes alone.
-pub fn dropped_as_repeat(reply: &OutboxReply, arguments: &SendArguments) -> Option<String> {
-    let OutboxReply { sent: CourierEvent::Sent { was, .. }, keeps_versions: false, former_name } =
-        reply
-    else {
-        return None;
-    };
-    let before = match former_name {
-        Some(name) => format!("has these bytes as `{}`", name.as_str()),
-        None if *was == SendStatus::Acknowledged && arguments.name.is_some() => {
-            "has delivered these bytes, perhaps under another name or as an older version".into()
-        }
-        None if *was != SendStatus::New && arguments.again => "knows these bytes".into(),
-        None => return None,
-    };
-    Some(format!(
-        "the remote {before}, and its earlier version does not deliver them again; have it \
-        updated, or add --seal"
-    ))
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use compute_interface::terminal::{ExitStatus, print, print_error};
 
 use super::source::BundleSource;
-use super::{count, remote, show};
+use super::{count, show};
 use crate::FIRST_PEER;
 use crate::args::SendArguments;
 use crate::commands::INTERRUPTED;
@@ -33,8 +33,8 @@ pub struct SendReport {
     pub has_patterns: bool,
     pub has_peers: bool,
     pub grown: Vec<PathBuf>,
-    /// The files of each note, by its kind and text.
-    pub notes: BTreeMap<(&'static str, String), Vec<PathBuf>>,
+    /// The files of each note, by its text.
+    pub notes: BTreeMap<String, Vec<PathBuf>>,
     pub status: ExitStatus,
     /// The files are sent even if no one reads their ids.
     pub printed: anyhow::Result<()>,
@@ -43,8 +43,8 @@ pub struct SendReport {
 impl SendReport {
     pub fn sent(&mut self, source: &BundleSource, request: &SendArguments, reply: &OutboxReply) {
         let show::Table::Noted(id, mut destination) = show::text(&reply.sent) else { return };
-        let mut note = |kind, text: &str| {
-            let paths = self.notes.entry((kind, text.to_owned())).or_default();
+        let mut note = |text: &str| {
+            let paths = self.notes.entry(text.to_owned()).or_default();
             if paths.last() != Some(&source.path) {
                 paths.push(source.path.clone());
             }
@@ -63,18 +63,10 @@ impl SendReport {
                 false => FIRST_PEER,
             };
         }
-        if let Some(reason) = remote::dropped_as_repeat(reply, request) {
-            print_error("error", &format_args!("`{}`: {reason}", source.path.display()));
-            self.status = self.status.max(ExitStatus::No);
-        } else {
-            if !self.json {
-                note("note", &destination);
-                if matches!(reply.sent, CourierEvent::Sent { repeats_folder: true, .. }) {
-                    note("note", REPEATED_FOLDER);
-                }
-            }
-            if !reply.keeps_versions && request.name.is_some() {
-                note("warning", remote::KEEPS_NO_VERSIONS);
+        if !self.json {
+            note(&destination);
+            if matches!(reply.sent, CourierEvent::Sent { repeats_folder: true, .. }) {
+                note(REPEATED_FOLDER);
             }
         }
         let mut object = serde_json::json!(reply);
@@ -103,9 +95,9 @@ impl SendReport {
     }
 
     pub fn print_notes(&self) {
-        for ((kind, text), paths) in &self.notes {
+        for (text, paths) in &self.notes {
             let files = if self.is_list { listed(paths) + ": " } else { String::new() };
-            print_error(kind, &(files + text.as_str()));
+            print_error("note", &(files + text.as_str()));
         }
         if !self.grown.is_empty() {
             let note = "grew meanwhile, and is sent as far as it was written at the start";

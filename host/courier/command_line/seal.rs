@@ -1,17 +1,13 @@
 //! `courier send --seal`: encrypts a bundle for a peer before the node gets it.
 
-use std::time::Duration;
-
-use anyhow::{Context as _, bail, ensure};
-use compute_interface::client::runtime;
+use anyhow::{Context as _, ensure};
 use compute_interface::event_stream::FollowingFile;
-use compute_interface::terminal::print_error;
 
 use super::CourierNode;
+use crate::SendError;
 use crate::args::SendArguments;
 use crate::key::PublicKey;
 use crate::sealed::{SEALED_NAME, seal};
-use crate::{HttpForwarder, SendError};
 
 /// The recipient of sealed bundles.
 pub struct Seal {
@@ -21,8 +17,7 @@ pub struct Seal {
 }
 
 impl Seal {
-    /// Finds the peer, or else the default destination. It is an error if its node cannot open
-    /// sealed bundles. If that cannot be asked, a note says so.
+    /// Finds the peer, or else the default destination.
     pub fn of(arguments: &SendArguments, node: &CourierNode<'_>) -> anyhow::Result<Option<Self>> {
         let Some(peer) = arguments.seal.clone() else { return Ok(None) };
         let destination = node.destination_of(arguments)?;
@@ -35,21 +30,7 @@ impl Seal {
         );
         let peers = node.peers()?;
         let peer = peers.named(&peer).ok_or(SendError::UnknownPeer(peer))?;
-        let opens = runtime()?.block_on(HttpForwarder::new(Duration::ZERO)?.opens_sealed(peer));
-        let whom = &peer.name;
-        match opens {
-            Some(true) => {}
-            Some(false) => bail!(
-                "the node of `{whom}` has an earlier version, which cannot open sealed bundles; \
-                have it updated, or send without --seal"
-            ),
-            None => {
-                let note = "cannot be asked whether it opens sealed bundles; nodes of the first \
-                            release do not";
-                print_error("note", &format_args!("the node of `{whom}` {note}"));
-            }
-        }
-        let is_destination = destination.as_ref() == Some(whom);
+        let is_destination = destination.as_ref() == Some(&peer.name);
         Ok(Some(Self { to: peer.public_key, is_destination }))
     }
 

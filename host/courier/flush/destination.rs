@@ -23,8 +23,8 @@ pub(super) struct DestinationQueue {
     pub(super) page: VecDeque<Receipt>,
     pub(super) in_flight: HashMap<ReceiptId, (AttemptKind, WindowSlot)>,
     window: UploadWindow,
-    /// The files of these attempts. Their versions go one by one, because a former node orders them
-    /// by arrival.
+    /// The files of these attempts. Their versions go one by one, because an increment needs the
+    /// earlier ones.
     files: HashSet<CourierFileId>,
     /// Time of the next check for receipts; 0 means at once, and `u64::MAX` never.
     pub(super) check_at_ms: u64,

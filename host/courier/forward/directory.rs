@@ -5,8 +5,7 @@
 //! | file                      |                                                                  |
 //! |---------------------------|------------------------------------------------------------------|
 //! | `<carrier>-<id>.bundle`   | the bundle's bytes                                               |
-//! | `<carrier>-<id>.name`     | the signed name of the bundle's file, if it has one              |
-//! | `<carrier>-<id>.version`  | the signed version of that file                                  |
+//! | `<carrier>-<id>.version`  | the signed version of the bundle's file, if that has a name      |
 //! | `<carrier>-<id>.delivery` | the signed delivery (`label.rs`); written last                   |
 //! | `<carrier>-<id>.confirm`  | the confirmation of the version, written by the destination      |
 //! | `<carrier>-<id>.status`   | the status, if the destination has one                           |
@@ -21,6 +20,7 @@
 //! files are not changed.
 
 mod label;
+mod earlier;
 #[cfg(test)]
 mod tests;
 
@@ -30,6 +30,8 @@ use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use self::earlier::NAME;
+pub use self::earlier::is_earlier_export;
 pub use self::label::ExportName;
 use super::checked::{CheckedPieces, ReadFault};
 use super::{
@@ -41,12 +43,11 @@ use crate::key::Signature;
 use crate::proof::Blob;
 use crate::storage::if_exists;
 use crate::wire::{
-    ACKNOWLEDGEMENT_BYTES_MAX, CONFIRMATION_BYTES_MAX, Delivery, ReceiptId, SIGNED_NAME_BYTES_MAX,
+    ACKNOWLEDGEMENT_BYTES_MAX, CONFIRMATION_BYTES_MAX, Delivery, ReceiptId,
     SIGNED_VERSION_BYTES_MAX, STATUS_BYTES_MAX,
 };
 
 const BUNDLE: &str = "bundle";
-const NAME: &str = "name";
 const VERSION: &str = "version";
 const CONFIRMATION: &str = "confirm";
 const STATUS: &str = "status";
@@ -114,7 +115,7 @@ fn export(
     outbound: OutboundBundle,
     mode: u32,
 ) -> Result<ForwardOutcome, ReadFault> {
-    let OutboundBundle { delivery, signature, name: signed_name, version, content, .. } = outbound;
+    let OutboundBundle { delivery, signature, version, content, .. } = outbound;
     let name = ExportName::of(&delivery);
     // An invalid acknowledgement is ignored, because anybody can write to the directory.
     let mut reply = read_reply(&name.path(directory, ACKNOWLEDGEMENT)).ok();
@@ -132,7 +133,7 @@ fn export(
         let _ = exported.set_permissions(Permissions::from_mode(mode));
     }
     let label = label::to_bytes(&delivery, &signature);
-    for (extension, bytes) in [(NAME, signed_name), (VERSION, version), (DELIVERY, Some(label))] {
+    for (extension, bytes) in [(VERSION, version), (DELIVERY, Some(label))] {
         let Some(bytes) = bytes else { continue };
         let path = name.path(directory, extension);
         if read(&path, bytes.len()).ok().as_ref() != Some(&bytes) {
@@ -307,12 +308,7 @@ impl ExportedBundle {
         Ok(file)
     }
 
-    /// Returns the statement of the name of the bundle's file, not verified yet, if there is one.
-    pub fn signed_name(&self) -> Result<Option<Vec<u8>>, DirectoryError> {
-        read_optional(&self.bundle.with_extension(NAME), SIGNED_NAME_BYTES_MAX)
-    }
-
-    /// Returns the statement of its version likewise.
+    /// Returns the statement of the version of the bundle's file, not verified yet, if it has one.
     pub fn signed_version(&self) -> Result<Option<Vec<u8>>, DirectoryError> {
         read_optional(&self.bundle.with_extension(VERSION), SIGNED_VERSION_BYTES_MAX)
     }

@@ -33,13 +33,9 @@ use super::checked::CheckedPieces;
 use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle};
 use crate::base::pace::Pace;
 use crate::key::{NodeKey, PublicKey, Signature};
-use crate::sealed::{ACCEPTS_HEADER, SEALED_NAME};
 use crate::wire::{
     Delivery, HELD_HEADER, HeldBundle, JoinRequest, REPEATS_HEADER, ReceiptId, statement_in,
 };
-
-/// Time limit to ask a peer what it accepts. The caller can continue without a response.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Forwarder for peers that have an address. It reuses connections for a while, so share one
 /// instance.
@@ -91,34 +87,15 @@ impl HttpForwarder {
         let message = peer.message("did not sign its response with the key in the invitation");
         Err(ForwardError::InvalidResponse { message })
     }
-
-    /// Asks a peer whether it can open sealed bundles. Returns `None` if there is no response.
-    pub(crate) async fn opens_sealed(&self, peer: &Peer) -> Option<bool> {
-        let address = peer.address.as_ref()?;
-        let client = self.clients.of(peer).ok()?;
-        let request = client.request(Method::OPTIONS, address.bundles_url().clone());
-        let response = request.timeout(PROBE_TIMEOUT).send().await.ok()?;
-        if response.headers().get(ACCEPTS_HEADER).is_some_and(|accepted| accepted == SEALED_NAME) {
-            return Some(true);
-        }
-        let peer = PeerName { name: peer.name.to_string(), address };
-        match peer.refusal(response).await {
-            // A node gives a code. One of an earlier version has no such request, and may want a
-            // token first.
-            ForwardError::Refused { status: 401 | 403 | 405, code: Some(_), .. } => Some(false),
-            _ => None,
-        }
-    }
 }
 
 impl Forwarder for HttpForwarder {
     async fn forward(&self, outbound: OutboundBundle) -> Result<ForwardOutcome, ForwardError> {
-        let OutboundBundle { to, delivery, signature, name, version, repeated, content } = outbound;
+        let OutboundBundle { to, delivery, signature, version, repeated, content } = outbound;
         let Some(address) = &to.address else { return Err(no_address(&to)) };
         let peer = PeerName { name: to.name.to_string(), address };
         let client = self.clients.of(&to)?;
-        let exchange =
-            Exchange { forwarder: self, client, peer, delivery, signature, name, version };
+        let exchange = Exchange { forwarder: self, client, peer, delivery, signature, version };
         if let Some(repeated) = repeated
             && exchange.is_held(repeated).await?
         {
@@ -140,7 +117,6 @@ struct Exchange<'a> {
     peer: PeerName<'a>,
     delivery: Delivery,
     signature: Signature,
-    name: Option<Vec<u8>>,
     version: Option<Vec<u8>>,
 }
 
@@ -196,10 +172,8 @@ impl Exchange<'_> {
             .header("courier-hops", u64::from(*hops))
             .header("courier-expires", *expires_ms)
             .header("courier-signature", self.signature.to_string());
-        for (header, signed) in [("courier-name", &self.name), ("courier-version", &self.version)] {
-            if let Some(signed) = signed {
-                request = request.header(header, BASE64.encode(signed));
-            }
+        if let Some(signed) = &self.version {
+            request = request.header("courier-version", BASE64.encode(signed));
         }
         request
     }

@@ -28,7 +28,6 @@ use crate::wire::{BundleName, FileAttributes, Sender};
 
 pub const OUTBOX_PATH: &str = "/v1/courier/outbox";
 
-// Headers, because earlier releases refuse a query with an unknown parameter.
 const MODIFIED_HEADER: &str = "Courier-Modified-Ns";
 const EXECUTABLE_HEADER: &str = "Courier-Executable";
 const PRIVATE_HEADER: &str = "Courier-Private";
@@ -51,21 +50,18 @@ pub struct OutboxQuery {
     pub expires_in_ms: Option<u64>,
 }
 
-/// The response of a carrier of any release.
+/// The response of a carrier. A client refuses one without `keeps_versions`.
 #[derive(Serialize, Deserialize)]
 pub struct OutboxReply {
     #[serde(flatten)]
     pub sent: CourierEvent,
     #[serde(default)]
     pub keeps_versions: bool,
-    /// The name under which a carrier without versions has these bytes, and delivers them.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub former_name: Option<BundleName>,
 }
 
 impl From<CourierEvent> for OutboxReply {
     fn from(sent: CourierEvent) -> Self {
-        Self { sent, keeps_versions: true, former_name: None }
+        Self { sent, keeps_versions: true }
     }
 }
 
@@ -82,8 +78,7 @@ struct SentBundleSchema {
     /// Id of the receipt that delivers an acknowledged bundle again, unless the peer still has it.
     #[schema(nullable = false)]
     repeat: Option<String>,
-    /// True. Earlier releases omit it: they ignore the `Courier-` headers, and deliver equal bytes
-    /// once, whatever their names.
+    /// True: this node honours the `Courier-` headers.
     keeps_versions: bool,
 }
 

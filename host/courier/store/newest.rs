@@ -13,7 +13,7 @@ use crate::wire::{Acknowledgement, CourierFileId, Receipt, ReceiptId, Sender, Se
 pub struct VersionRank {
     pub id: ReceiptId,
     pub order: u64,
-    /// False if one of the two nodes knows no versions.
+    /// False if the bundle has arrived without its version, as before release 0.5.0.
     is_ordered: bool,
     stored_ms: u64,
 }

@@ -14,7 +14,7 @@ const NOTICES_AT_ONCE: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum DeliveryNotice {
-    /// The destination has acknowledged a file, and has not confirmed its version.
+    /// A file has arrived without its version, as a release before 0.5.0 has delivered it.
     Unconfirmed { destination: PublicKey },
     /// The newest version on the destination is not the one that was sent last.
     Outdated { destination: PublicKey, file: CourierFileId, name: BundleName },

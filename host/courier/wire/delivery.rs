@@ -78,6 +78,14 @@ impl Delivery {
         bytes
     }
 
+    /// Returns the bytes to sign for a statement that travels beside the delivery. They lack the
+    /// expiry time, which may change between two attempts.
+    pub(crate) fn bytes_with(&self, fields: &[u8]) -> Vec<u8> {
+        let mut bytes = Self { expires_ms: 0, ..self.clone() }.to_bytes();
+        bytes.extend(fields);
+        bytes
+    }
+
     /// Decodes canonical bytes and checks that the keys are valid. [`Delivery::is_signed`] checks
     /// the signature.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, NotADelivery> {

@@ -1,5 +1,5 @@
 //! Signed version: the carrier's statement that a bundle is this version of a file. It travels
-//! beside the delivery, and former nodes ignore it. Integers are little-endian:
+//! beside the delivery. Integers are little-endian:
 //!
 //! | field     | type             |                                                               |
 //! |-----------|------------------|---------------------------------------------------------------|
@@ -10,7 +10,7 @@
 //! | flags     | u8               | 1: has a time, 2: executable, 4: private, 8: an increment     |
 //! | modified  | i64              | nanoseconds since 1970-01-01 UTC; 0 without a time            |
 //! | name      | u8 length, bytes | UTF-8                                                         |
-//! | span      | 2 u64            | only of an increment, which 0.5.0 refuses by its flag         |
+//! | span      | 2 u64            | only of an increment                                          |
 //! | signature | 64 bytes         | of the delivery with 0 as `expires`, and `order` to `span`    |
 //!
 //! The purpose of the signature is `compute-host courier version v1`.
@@ -23,7 +23,6 @@ use compute_folders::IncrementSpan;
 
 use super::delivery::Delivery;
 use super::name::BundleName;
-use super::signed_name::{NotASignedName, signed_bytes};
 use super::statement::{FRAME_BYTES, Statement, StatementFields};
 use super::version::FileAttributes;
 use crate::key::{NodeKey, Signature};
@@ -55,23 +54,23 @@ impl BundleVersion {
     pub fn sign(&self, delivery: &Delivery, key: &NodeKey) -> Vec<u8> {
         let mut bytes = HEAD.to_vec();
         self.write(&mut bytes);
-        let signature = key.sign(CONTEXT, &signed_bytes(&bytes[HEAD.len()..], delivery));
+        let signature = key.sign(CONTEXT, &delivery.bytes_with(&bytes[HEAD.len()..]));
         bytes.extend(signature.as_bytes());
         bytes
     }
 
     /// Reads a statement, and checks that the carrier of `delivery` has signed it for this bundle.
-    pub(crate) fn read_signed(bytes: &[u8], delivery: &Delivery) -> Result<Self, NotASignedName> {
-        let rest = bytes.strip_prefix(HEAD).ok_or(NotASignedName::Damaged)?;
-        let (fields, signature) =
-            rest.split_last_chunk::<{ Signature::BYTES }>().ok_or(NotASignedName::Damaged)?;
+    pub(crate) fn read_signed(bytes: &[u8], delivery: &Delivery) -> Result<Self, &'static str> {
+        const DAMAGED: &str = "its statement is damaged, or is that of a later release";
+        let rest = bytes.strip_prefix(HEAD).ok_or(DAMAGED)?;
+        let (fields, signature) = rest.split_last_chunk::<{ Signature::BYTES }>().ok_or(DAMAGED)?;
         let signature = Signature::from(*signature);
-        if !delivery.carrier.verifies(CONTEXT, &signed_bytes(fields, delivery), &signature) {
-            return Err(NotASignedName::Signature);
+        if !delivery.carrier.verifies(CONTEXT, &delivery.bytes_with(fields), &signature) {
+            return Err("the bundle's carrier has not signed it for this delivery");
         }
         match Self::read(fields) {
             Some((version, [])) => Ok(version),
-            _ => Err(NotASignedName::Damaged),
+            _ => Err(DAMAGED),
         }
     }
 

@@ -372,7 +372,7 @@ fn only_a_signed_report_settles_an_increment() {
     let forged =
         Fault::Change(|reply| answer("201 Created", "courier-status: AAAA\r\n", &reply.body));
     for (fault, reason) in
-        [(of_0_5, "earlier release"), (of_0_4, "earlier release"), (forged, "its status")]
+        [(of_0_5, "older than 0.7.0"), (of_0_4, "older than 0.7.0"), (forged, "its status")]
     {
         proxy.set(fault);
         let ran = pair.alice.run("flush --retry-for 0s");

@@ -1,11 +1,11 @@
 //! Names of files, which travel with their bundles.
 
-use compute_host::courier::wire::{BundleName, Delivery};
+use compute_host::courier::wire::{BundleVersion, Delivery, FileAttributes};
 use compute_host::key::NodeKey;
 use data_encoding::BASE64;
 
 use super::Side;
-use super::wire::{deliver, delivery, head, headers};
+use super::wire::{delivery, head, headers};
 use crate::support::raw_http::exchange;
 use crate::support::{Message, TestNode, noise, wait_until};
 
@@ -74,7 +74,7 @@ pub fn receiver() -> (Side, TestNode, NodeKey) {
     (side, node, key)
 }
 
-/// Delivers a bundle with the header `Courier-Name`.
+/// Delivers a bundle as the first version of the file `name`.
 pub fn deliver_named(
     node: &TestNode,
     bundle: &[u8],
@@ -82,61 +82,49 @@ pub fn deliver_named(
     key: &NodeKey,
     name: &str,
 ) -> Message {
+    let (name, attributes) = (name.parse().unwrap(), FileAttributes::default());
+    let version = BundleVersion { name, order: 1, newest: 1, attributes, increment: None };
     let mut headers = headers(sent, key);
-    headers.push(("courier-name", name.to_owned()));
+    headers.push(("courier-version", BASE64.encode(&version.sign(sent, key))));
     exchange(node.address, &[head(&headers), bundle.to_vec()].concat()).unwrap()
 }
 
 #[test]
-fn a_bundle_arrives_without_a_name_that_is_not_signed() {
+fn a_name_without_a_version_is_refused() {
     let (side, node, key) = receiver();
-    let to = side.key().parse().unwrap();
-    let name: BundleName = "photo.jpg".parse().unwrap();
-    let stranger = NodeKey::from_secret([6; NodeKey::BYTES]);
-    let sent = [b"one", b"two", b"thr"].map(|bundle| delivery(bundle, &key, to));
-    let [forged, damaged, valid] = &sent;
-    let of_stranger = BASE64.encode(&name.sign(forged, &stranger));
-    assert_eq!(deliver_named(&node, b"one", forged, &key, &of_stranger).status(), 201);
-    assert_eq!(deliver_named(&node, b"two", damaged, &key, "photo.jpg").status(), 201);
-    let signed = BASE64.encode(&name.sign(valid, &key));
-    assert_eq!(deliver_named(&node, b"thr", valid, &key, &signed).status(), 201);
-    // A node of the first release sends no such header.
-    assert_eq!(deliver(node.address, b"old", &delivery(b"old", &key, to), &key).status(), 201);
-    assert_eq!(names(&side, "--received"), ["", "", "photo.jpg", ""]);
-    assert!(node.has_logged("without the name of its file"));
+    let sent = delivery(b"one", &key, side.key().parse().unwrap());
+    let mut headers = headers(&sent, &key);
+    headers.push(("courier-name", "AAAA".to_owned()));
+    let refusal = exchange(node.address, &[head(&headers), b"one".to_vec()].concat()).unwrap();
+    refusal.is_error(422, "malformed");
+    // Only a signed refusal would end the receipt.
+    assert!(refusal.text().contains("upgrade the carrier") && refusal.json()["refusal"].is_null());
+    assert!(side.received().is_empty());
 }
 
 #[test]
 fn names_travel_on_removable_media() {
     let (carrier, destination) = Side::pair("");
     carrier.add_peer("bob", &destination.key(), "");
-    for name in ["one.txt", "two.txt"] {
+    let ids = ["one.txt", "two.txt"].map(|name| {
         carrier.here.file(name, name);
-        send(&carrier, name, &[]).output();
-    }
+        send(&carrier, name, &[]).output()
+    });
     let stick = carrier.here.path("stick");
     std::fs::create_dir(&stick).unwrap();
     carrier.run("export stick");
-    let damaged =
-        std::fs::read_dir(&stick).unwrap().map(|entry| entry.unwrap().path()).find(|path| {
-            path.extension().is_some_and(|extension| extension == "name")
-                && std::fs::read(path).unwrap().windows(3).any(|part| part == b"one")
-        });
-    let damaged = damaged.unwrap();
-    std::fs::write(damaged.with_extension("version"), "damaged").unwrap();
-    let ran = destination.run(&format!("import {}", stick.display()));
+    let mut files = std::fs::read_dir(&stick).unwrap().map(|entry| entry.unwrap().path());
+    let end = format!("{}.version", ids[0].trim());
+    let damaged = files.find(|path| path.to_string_lossy().ends_with(&end));
+    std::fs::write(damaged.unwrap(), "damaged").unwrap();
+    let import = format!("import {}", stick.display());
+    let ran = destination.run(&import);
     assert!(ran.code == 1 && ran.stderr.contains("export it again"), "{ran:?}");
     assert_eq!(names(&destination, "--received"), ["two.txt"]);
-    // A former carrier writes only the name.
-    std::fs::remove_file(damaged.with_extension("version")).unwrap();
-    std::fs::write(damaged, "damaged").unwrap();
-    let ran = destination.run(&format!("import {}", stick.display()));
-    assert!(ran.code == 1 && ran.stderr.contains("without a name"), "{ran:?}");
-    let mut received = names(&destination, "--received");
-    received.sort();
-    assert_eq!(received, ["", "two.txt"]);
-    let ran = carrier.run("import stick");
-    assert!(ran.code == 1 && ran.stderr.contains("has not confirmed names"), "{ran:?}");
+    carrier.run("export stick");
+    destination.run(&import).output();
+    assert_eq!(names(&destination, "--received"), ["two.txt", "one.txt"]);
+    carrier.run("import stick").output();
     assert_eq!(std::fs::read_dir(&stick).unwrap().count(), 0, "nothing stays on the stick");
 }
 

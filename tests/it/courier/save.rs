@@ -4,9 +4,6 @@ use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 
-use compute_host::courier::wire::BundleName;
-use data_encoding::BASE64;
-
 use super::names::{deliver_named, receiver};
 use super::wire::delivery;
 use super::{Side, pair};
@@ -201,8 +198,7 @@ fn a_hostile_folder_writes_nothing_outside() {
     let to = side.key().parse().unwrap();
     let save = |bundle: &[u8]| {
         let sent = delivery(bundle, &key, to);
-        let name = "x/".parse::<BundleName>().unwrap().sign(&sent, &key);
-        assert_eq!(deliver_named(&node, bundle, &sent, &key, &BASE64.encode(&name)).status(), 201);
+        assert_eq!(deliver_named(&node, bundle, &sent, &key, "x/").status(), 201);
         side.run(&format!("save {}", sent.receipt))
     };
     let cases: &[(&str, &[TarLine<'_>])] = &[

@@ -9,7 +9,7 @@ use compute_host::courier::sealed::SealedHeader;
 use compute_host::key::Keyring;
 
 use super::names::receiver;
-use super::proxy::{Fault, Proxy, answer};
+use super::proxy::{Fault, Proxy};
 use super::wire::{deliver, delivery};
 use super::{Side, pair};
 use crate::support::{noise, wait_until};
@@ -69,7 +69,7 @@ fn no_carrier_can_read_a_sealed_bundle() {
     first.here.file("house.txt", SECRET);
     assert!(tells(&first.here.path("")), "the file itself tells");
     let ran = first.run("send house.txt alice --to bob --seal=carol");
-    assert!(ran.code == 0 && ran.stderr.contains("cannot be asked"), "{ran:?}");
+    assert_eq!(ran.code, 0, "{ran:?}");
     let stick = first.here.path("stick");
     fs::create_dir(&stick).unwrap();
     first.run("export stick").output();
@@ -253,23 +253,9 @@ fn a_backup_opens_what_an_earlier_rotation_has_left_sealed() {
 }
 
 #[test]
-fn an_older_peer_gets_no_sealed_bundle() {
-    let (carrier, destination, node) = pair();
-    let proxy = Proxy::between(&carrier, &destination, &node);
+fn a_bundle_is_sealed_only_for_a_known_peer() {
+    let (carrier, _destination) = Side::pair("");
     carrier.here.file("house.txt", SECRET);
-    // Answers of the first release, without and with tokens.
-    for (status, code) in
-        [("405 Method Not Allowed", "method_not_allowed"), ("401 Unauthorized", "unauthorized")]
-    {
-        let problem = format!(r#"{{"type":"about:blank","code":"{code}"}}"#);
-        proxy.set(Fault::Answer(answer(status, "", problem.as_bytes())));
-        let ran = carrier.run("send house.txt alice --seal");
-        ran.is_error("earlier version");
-        assert!(carrier.ids("--pending").is_empty());
-    }
-    proxy.set(Fault::DropReply);
-    let ran = carrier.run("send house.txt alice --seal");
-    assert!(ran.code == 0 && ran.stderr.contains("cannot be asked"), "{ran:?}");
     for (options, reason) in [("--seal=dora", "no peer has the name `dora`"), ("--seal=..", "..")] {
         let ran = carrier.run(&format!("send house.txt alice {options}"));
         ran.is_error(reason);

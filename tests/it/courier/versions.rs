@@ -1,11 +1,11 @@
-//! Versions of a file: with renamed, replaced and former peers, on media, and after a restore.
+//! Versions of a file: with renamed and replaced peers, on media, and after a restore.
 //! `host/courier/identity/tests.rs` has the model of the promise.
 
 use std::process::Command;
 
 use super::proxy::{Fault, Proxy};
 use super::{Side, pair};
-use crate::support::{Message, wait_until};
+use crate::support::Message;
 
 /// Returns the content of the newest version of each file.
 #[track_caller]
@@ -85,31 +85,42 @@ fn a_peer_is_known_by_its_key() {
 }
 
 #[test]
-fn media_that_arrive_out_of_order_are_sorted_or_reported() {
-    for (knows_versions, expected, code) in [(true, "B", 0), (false, "A", 1)] {
-        let (carrier, destination) = Side::pair("");
-        carrier.add_peer("bob", &destination.key(), "");
-        let first = carrier.send(b"A", "");
-        let early = export(&carrier, "early");
-        carrier.send(b"B", "");
-        let late = export(&carrier, "late");
-        remove(&late, &first);
-        for stick in [&late, &early] {
-            if !knows_versions {
-                remove(stick, ".version");
-            }
-            destination.run(&format!("import {stick}")).output();
-        }
-        assert_eq!(newest(&destination), [expected]);
-        assert_eq!(carrier.run("import early").code, code);
-        let ran = carrier.run("import late");
-        assert_eq!((ran.code, ran.stderr.contains("send it again")), (code, code == 1), "{ran:?}");
-        assert_eq!(carrier.json("send bundle.bin")[0]["was"] == "new", !knows_versions);
+fn media_that_arrive_out_of_order_are_sorted() {
+    let (carrier, destination) = Side::pair("");
+    carrier.add_peer("bob", &destination.key(), "");
+    let first = carrier.send(b"A", "");
+    let early = export(&carrier, "early");
+    carrier.send(b"B", "");
+    let late = export(&carrier, "late");
+    remove(&late, &first);
+    for stick in [&late, &early] {
+        destination.run(&format!("import {stick}")).output();
     }
+    assert_eq!(newest(&destination), ["B"]);
+    carrier.run("import early").output();
+    carrier.run("import late").output();
+    assert_eq!(carrier.json("send bundle.bin")[0]["was"], "acknowledged");
 }
 
 #[test]
-fn a_missing_confirmation_is_reported_and_a_false_one_retried() {
+fn a_file_that_has_arrived_without_its_version_is_sent_again() {
+    let (carrier, destination, _node) = pair();
+    let id = carrier.send(b"A", "");
+    let stick = export(&carrier, "stick");
+    remove(&stick, ".version");
+    destination.run(&format!("import {stick}")).output();
+    for command in ["import stick", "flush --retry-for 0s"] {
+        let ran = carrier.run(command);
+        assert!(ran.code == 1 && ran.stderr.contains("drop the receipt"), "{ran:?}");
+        assert_eq!(carrier.ids("--pending"), [&*id]);
+    }
+    carrier.run(&format!("drop {id}")).output();
+    deliver(&carrier, "A");
+    assert_eq!(destination.json("list --received")[1]["name"], "bundle.bin");
+}
+
+#[test]
+fn a_missing_or_false_confirmation_keeps_the_receipt() {
     let (carrier, destination, node) = pair();
     let proxy = Proxy::between(&carrier, &destination, &node);
     proxy.set(Fault::Change(|mut reply: Message| {
@@ -125,13 +136,13 @@ fn a_missing_confirmation_is_reported_and_a_false_one_retried() {
         reply.to_bytes()
     }));
     carrier.send(b"B", "--name other");
-    // The error waits for a command, also if the node has delivered by itself.
-    let _serving = carrier.serve();
-    wait_until("the deliveries", || carrier.credit().1 == 2);
-    for code in [1, 0] {
-        let ran = carrier.run("flush");
-        assert_eq!((ran.code, ran.stderr.contains("has not confirmed")), (code, code == 1));
-    }
+    let ran = carrier.run("flush --retry-for 0s");
+    assert_eq!((ran.code, ran.stderr.matches("does not confirm").count()), (1, 1), "{ran:?}");
+    assert_eq!((carrier.ids("--pending").len(), carrier.credit()), (2, (0, 0)));
+
+    proxy.set(Fault::None);
+    carrier.run("flush").output();
+    assert_eq!(carrier.credit(), (2, 2));
 }
 
 #[test]

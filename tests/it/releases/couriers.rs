@@ -97,3 +97,30 @@ fn the_couriers_of_240f7211_go_on() {
     }
     laptop("fsck");
 }
+
+/// The laptop has exported `report.csv`. Without the signed version, which 0.5.0 has added, the
+/// stick has the files of each earlier release.
+#[test]
+fn a_stick_with_a_signed_name_alone_is_imported() {
+    let here = written_by("b6c19bde-stick");
+    let files = || fs::read_dir(here.path("stick")).unwrap().map(|entry| entry.unwrap().path());
+    let file = |extension: &str| files().find(|it| it.extension().unwrap() == extension).unwrap();
+    let import = |node: &str| here.run(&format!("--data-dir {node} courier import stick"));
+    fs::remove_file(file("version")).unwrap();
+    let signed = fs::read(file("name")).unwrap();
+    // The magic, the version, the length, the name and the signature.
+    for at in [0, 8, 10, 11, signed.len() - 1] {
+        let mut flipped = signed.clone();
+        flipped[at] ^= 1;
+        fs::write(file("name"), flipped).unwrap();
+        assert!(import("office").stderr.contains("is damaged"), "byte {at}");
+    }
+    fs::write(file("name"), signed).unwrap();
+    assert_eq!(import("office").code, 0);
+    assert_eq!(fs::read(here.path("Inbox/laptop/report.csv")).unwrap(), b"day,total\n");
+
+    let ran = import("laptop");
+    assert!(ran.code == 1 && ran.stderr.contains("has not confirmed"), "{ran:?}");
+    assert!(printed(&here, "--data-dir laptop courier rewards --json").contains("\"credit\":1,"));
+    assert_eq!(files().count(), 0);
+}

@@ -93,30 +93,20 @@ fn a_remote_carries_the_versions_of_files() {
 }
 
 #[test]
-fn a_remote_without_versions_drops_no_file_silently() {
+fn a_remote_without_versions_is_refused() {
     let (trade, old) = (Trade::new(""), TcpListener::bind("127.0.0.1:0").unwrap());
     let url = format!("http://{}", old.local_addr().unwrap());
     trade.add("studio", &url, &trade.node.here.public_key());
-    for (was, former_name, option, code, message) in [
-        ("new", None, "", 0, "warning: the remote has an earlier version"),
-        ("pending", Some("monday"), "", 1, "has these bytes as `monday`"),
-        ("pending", None, "--again", 1, "does not deliver them again"),
-        ("acknowledged", None, "--json", 1, "perhaps under another name"),
-    ] {
-        let reply = json!({
-            "answer": "sent", "id": "0".repeat(32), "bytes": 6, "was": was, "sender": "shop",
-            "to": "bob", "former_name": former_name,
-        });
-        let old = old.try_clone().unwrap();
-        let server = std::thread::spawn(move || {
-            let (mut client, _) = old.accept().unwrap();
-            let lines = BufReader::new(&client).lines().map(Result::unwrap);
-            let request: Vec<_> = lines.take_while(|line| line != "0").collect();
-            client.write_all(response(&reply.to_string()).as_bytes()).unwrap();
-            request
-        });
-        let ran = trade.buyer.run(&format!("courier send in/1 --on studio --to bob {option}"));
-        assert!(ran.code == code && ran.stderr.contains(message), "{ran:?}");
-        assert_eq!(server.join().unwrap()[0], "POST /v1/courier/outbox?to=bob&name=1 HTTP/1.1");
-    }
+    let reply = json!({
+        "answer": "sent", "id": "0".repeat(32), "bytes": 6, "was": "new", "sender": "shop",
+        "to": "bob",
+    });
+    let server = std::thread::spawn(move || {
+        let (mut client, _) = old.accept().unwrap();
+        let mut lines = BufReader::new(&client).lines().map(Result::unwrap);
+        lines.find(|line| line == "0").unwrap();
+        client.write_all(response(&reply.to_string()).as_bytes()).unwrap();
+    });
+    trade.buyer.run("courier send in/1 --on studio --to bob").is_error("older than 0.7.0");
+    server.join().unwrap();
 }

@@ -34,7 +34,6 @@ fn outbound(bundle: &[u8], content: &[u8]) -> OutboundBundle {
         to,
         delivery,
         signature,
-        name: None,
         version: None,
         repeated: None,
         content: BundleContent::Bytes(content.to_vec().into()),

@@ -90,7 +90,7 @@ fn outbound(
     let address = Some(format!("http://{to}").parse().unwrap());
     let to = Peer { name: "bob".parse().unwrap(), address, public_key: delivery.destination };
     let signature = delivery.sign(&NodeKey::from_secret([1; 32]));
-    OutboundBundle { to, delivery, signature, name: None, version: None, repeated: None, content }
+    OutboundBundle { to, delivery, signature, version: None, repeated: None, content }
 }
 
 fn in_memory(to: impl std::fmt::Display, bundle: &'static [u8]) -> OutboundBundle {
