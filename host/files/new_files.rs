@@ -2,7 +2,7 @@
 //! read or written, or that no command of this node has made. If the user names the file
 //! itself, [`NewFiles::replace_only`] decides by its kind instead.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs::{self, DirBuilder, File, FileType, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
@@ -44,8 +44,8 @@ pub struct NewFiles {
     remedy: &'static str,
     /// Time of the entries in the archives, in seconds since 1970.
     time_s: u64,
-    /// The widest mode of a file or a new directory.
-    mode_max: u32,
+    /// The widest mode of a file or a new directory. The claim of a result narrows it.
+    mode_max: Cell<u32>,
 }
 
 /// Content of a new file or directory.
@@ -85,7 +85,7 @@ impl NewFiles {
             kind: None,
             remedy,
             time_s: UNSET_S,
-            mode_max: 0o777,
+            mode_max: Cell::new(0o777),
         }
     }
 
@@ -99,9 +99,9 @@ impl NewFiles {
     /// Closes each file and each new directory to other users, whatever the umask and the file that
     /// it replaces.
     #[must_use]
-    pub fn private_if(mut self, is_private: bool) -> Self {
+    pub fn private_if(self, is_private: bool) -> Self {
         if is_private {
-            self.mode_max = 0o700;
+            self.mode_max.set(0o700);
         }
         self
     }
@@ -125,7 +125,7 @@ impl NewFiles {
 
     /// Returns the origin of a result of these files or directories.
     pub fn origin<'a>(&'a self, sources: impl IntoIterator<Item = &'a Path>) -> ResultOrigin<'a> {
-        ResultOrigin::new(&self.made, Vec::from_iter(sources))
+        ResultOrigin::new(&self.made, &self.mode_max, Vec::from_iter(sources))
     }
 
     /// Writes a file, so that no reader sees a part of it.
@@ -163,12 +163,14 @@ impl NewFiles {
         let _ = self.made.add(&digest);
         let written = match content {
             NewContent::File(_) => {
-                write_file(path, bytes, former.as_ref(), self.mode_max).map_err(Into::into)
+                write_file(path, bytes, former.as_ref(), self.mode_max.get()).map_err(Into::into)
             }
-            NewContent::Tree(_) if former.is_none() => tree::unpack_new(bytes, path, self.mode_max),
+            NewContent::Tree(_) if former.is_none() => {
+                tree::unpack_new(bytes, path, self.mode_max.get())
+            }
             // A replacement would hide the tree for a moment from a command with the same result.
             NewContent::Tree(_) if path.is_dir() && self.keep(path, &digest) => Ok(()),
-            NewContent::Tree(_) => tree::unpack(bytes, path, self.mode_max),
+            NewContent::Tree(_) => tree::unpack(bytes, path, self.mode_max.get()),
         };
         written.with_context(context)?;
         self.used.borrow_mut().add(path);
@@ -186,7 +188,7 @@ impl NewFiles {
         let is_kept = self.earlier(path).is_some_and(|(found, there)| {
             // A new time would also reach the file's other names.
             let is_alone = there.is_dir() || there.nlink() == 1;
-            let is_narrow = there.mode() & 0o777 & !self.mode_max == 0;
+            let is_narrow = there.mode() & 0o777 & !self.mode_max.get() == 0;
             found == *digest && is_alone && is_narrow && touch(path, there.file_type()).is_ok()
         });
         if is_kept {
@@ -215,7 +217,7 @@ impl NewFiles {
 
     /// Creates a directory and those above it, unless they exist.
     pub fn create_directory(&self, path: &Path) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(self.mode_max).create(path)
+        DirBuilder::new().recursive(true).mode(self.mode_max.get()).create(path)
     }
 
     /// Creates a file that [`NewFiles::place`] moves to `path` when it is finished.
@@ -225,7 +227,7 @@ impl NewFiles {
         ensure!(!is_stream(path), "cannot write `{shown}`: it is a pipe or a device; {remedy}");
         let directory = directory_of(path);
         self.create_directory(directory)
-            .and_then(|()| temporary(self.mode_max).tempfile_in(directory))
+            .and_then(|()| temporary(self.mode_max.get()).tempfile_in(directory))
             .with_context(|| format!("cannot write `{shown}`"))
     }
 
@@ -240,7 +242,7 @@ impl NewFiles {
                 // Another command may have written the same file meanwhile.
                 if self.keep(path, digest) { Ok(()) } else { Err(error) }
             }),
-            _ => replace(file, path, self.mode_max),
+            _ => replace(file, path, self.mode_max.get()),
         }
         .with_context(context)?;
         self.used.borrow_mut().add(path);

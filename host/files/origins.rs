@@ -4,6 +4,7 @@
 //! An input is the same if its absolute path is, or its path from the result, as after a move of
 //! the whole project, or its content. A result of unknown origin belongs to any input.
 
+use std::cell::Cell;
 use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use compute_proof::{JSON_BYTES_MAX, SliceProof};
 use rustix::fs::FsWord;
 
 use crate::made_files::MadeFiles;
+use crate::privacy::NarrowedMode;
 use crate::used_files::directory_of;
 
 /// The file systems of cards, sticks and discs: FAT, exFAT, ISO 9660 and UDF.
@@ -24,16 +26,19 @@ const FUSE: FsWord = 0x6573_5546;
 
 pub struct ResultOrigin<'a> {
     made: &'a MadeFiles,
+    mode_max: &'a Cell<u32>,
     /// One path, or all those of a result that joins several.
     sources: Vec<&'a Path>,
     /// Distinguishes the results of one path.
     args: &'a [u8],
 }
 
-/// While this exists, another command waits to claim the same result.
+/// While this exists, another command waits to claim the same result, and new files are
+/// [narrowed](ResultOrigin::narrow).
 #[must_use]
-pub struct ResultClaim {
+pub struct ResultClaim<'a> {
     _lock: Option<File>,
+    _mode: NarrowedMode<'a>,
 }
 
 /// A fact about a result. Its [mark](Self::mark) is in the lists of [`MadeFiles`].
@@ -50,13 +55,22 @@ enum OriginFact {
 }
 
 impl<'a> ResultOrigin<'a> {
-    pub(crate) const fn new(made: &'a MadeFiles, sources: Vec<&'a Path>) -> Self {
-        Self { made, sources, args: &[] }
+    pub(crate) const fn new(
+        made: &'a MadeFiles,
+        mode_max: &'a Cell<u32>,
+        sources: Vec<&'a Path>,
+    ) -> Self {
+        Self { made, mode_max, sources, args: &[] }
     }
 
     #[must_use]
     pub fn with_args(self, args: &'a [u8]) -> Self {
         Self { args, ..self }
+    }
+
+    /// Closes new files to the group, or to others, if they cannot read an input.
+    pub fn narrow(&self) -> NarrowedMode<'a> {
+        NarrowedMode::to_readers_of(&self.sources, self.mode_max)
     }
 
     /// Fails if the file at `result` belongs to another input.
@@ -80,10 +94,11 @@ impl<'a> ResultOrigin<'a> {
         result: &Path,
         new: &Digest,
         content: Digest,
-    ) -> anyhow::Result<ResultClaim> {
+    ) -> anyhow::Result<ResultClaim<'a>> {
         let name = result.file_name().unwrap_or_default().as_encoded_bytes();
         // Without the lists, no origin is known anyway.
-        let claim = ResultClaim { _lock: self.made.lock(&Digest::of(name)).ok() };
+        let claim =
+            ResultClaim { _lock: self.made.lock(&Digest::of(name)).ok(), _mode: self.narrow() };
         let there = digest_of_file(result);
         if let Some(there) = there.filter(|there| there != new) {
             self.check_file(result, &there, || Some(content))?;

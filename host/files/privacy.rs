@@ -1,5 +1,6 @@
 //! Private files, whose results must stay private too.
 
+use std::cell::Cell;
 use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -9,6 +10,30 @@ pub const POSIX_ACL: &str = "system.posix_acl_access";
 
 /// The bits of a mode that let the group and all others read.
 pub(crate) const READ_BY_ALL: u32 = 0o044;
+
+/// While this exists, the widest mode of new files is narrower.
+#[must_use]
+pub struct NarrowedMode<'a> {
+    mode_max: &'a Cell<u32>,
+    former: u32,
+}
+
+impl<'a> NarrowedMode<'a> {
+    /// Removes the rights of the group and of others unless they can read each regular file, as
+    /// `cp` and `gzip` do.
+    pub(crate) fn to_readers_of(sources: &[&Path], mode_max: &'a Cell<u32>) -> Self {
+        let files = sources.iter().filter_map(|it| it.metadata().ok()).filter(|it| it.is_file());
+        let read = files.fold(READ_BY_ALL, |read, file| read & file.mode());
+        let allowed = 0o700 | read | read >> 1 | read >> 2;
+        Self { mode_max, former: mode_max.replace(mode_max.get() & allowed) }
+    }
+}
+
+impl Drop for NarrowedMode<'_> {
+    fn drop(&mut self) {
+        self.mode_max.set(self.former);
+    }
+}
 
 /// Returns whether the mode of a file or a directory, or its ACL, may exclude some user.
 pub fn is_private(path: &Path) -> bool {

@@ -169,7 +169,9 @@ impl VideoCommand<'_> {
         };
         let bar = &self.bar;
         let concatenated = self.converter.convert(order, &|event| bar.show(event)).await?;
+        let narrowed = origin.narrow();
         let new = self.new_files.begin(&video.path)?;
+        drop(narrowed);
         let mut to = BufWriter::new(new.as_file());
         let written = concatenated.write(&mut to).and_then(|written| to.flush().map(|()| written));
         let (digest, bytes) =

@@ -1,6 +1,8 @@
 //! A result is replaced only by that of the same input.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::Path;
 use std::process::Command;
 
@@ -160,4 +162,31 @@ fn the_next_card_at_a_mount_point_has_other_files() {
     let refused = "second fails in out";
     assert_eq!(ends, ["first is done", refused, refused, "second is done"], "{ran:?}");
     assert_eq!(read(&here, "out/IMG_0001.output"), "first\n");
+}
+
+#[test]
+fn a_result_has_no_readers_that_its_input_lacks() {
+    let here = with_files("");
+    let digits = |name: &str| fs::read(root().join("examples/digits").join(name)).unwrap();
+    here.file("digits.onnx", digits("digits.onnx"));
+    let modes = [0o600, 0o644, 0o640];
+    for mode in modes {
+        let input = here.file(format!("in/{mode:o}.png"), digits("drawn-7.png"));
+        fs::set_permissions(input, fs::Permissions::from_mode(mode)).unwrap();
+    }
+    let split = "run copy.wat --split 1MiB --records lines";
+    for command in ["run copy.wat", split, "convert --to jpg --proof", "infer digits.onnx --proof"]
+    {
+        let line = format!("{command} in --out out");
+        let ran = Ran::of(here.command_after("umask 022", line.split(' ')));
+        assert_eq!(ran.code, 0, "{command}: {ran:?}");
+        for mode in modes {
+            let results = here.path("out").read_dir().unwrap().map(Result::unwrap);
+            let own =
+                results.filter(|it| it.file_name().to_str().unwrap()[..3] == format!("{mode:o}"));
+            let found = BTreeSet::from_iter(own.map(|it| it.metadata().unwrap().mode() & 0o777));
+            assert_eq!(found, [mode].into(), "{command}");
+        }
+        fs::remove_dir_all(here.path("out")).unwrap();
+    }
 }
