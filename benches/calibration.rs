@@ -14,7 +14,7 @@ mod lab;
 use std::collections::HashMap;
 
 use compute_benches::Options;
-use compute_host::sandbox::meter;
+use compute_sandbox::meter;
 
 use self::chains::{Chain, chain, moving, round_trip};
 use self::lab::Bare;

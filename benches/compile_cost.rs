@@ -11,7 +11,7 @@ mod bombs;
 use std::path::Path;
 
 use compute_benches::Options;
-use compute_host::sandbox::{
+use compute_sandbox::{
     CodeTier, CompileEngine, Compiler, GateLimits, GateReport, LIMITS, LimitName, PrepareError,
     SandboxError,
 };

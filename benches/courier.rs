@@ -15,10 +15,10 @@ mod forwarding;
 #[path = "courier/pending.rs"]
 mod pending;
 
+use compute_base::key::{KeyName, NodeKey};
 use compute_benches::Options;
-use compute_host::courier::wire::Sender;
-use compute_host::courier::{Peer, Settings};
-use compute_host::key::{KeyName, NodeKey};
+use compute_courier::wire::Sender;
+use compute_courier::{Peer, Settings};
 
 fn main() {
     match std::env::var(pending::STORE) {

@@ -8,9 +8,9 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use compute_benches::Options;
-use compute_host::digest::Digest;
-use compute_host::limits::Limits;
-use compute_host::sandbox::{
+use compute_sandbox::digest::Digest;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     EngineKind, Input, InputError, Invocation, Reference, RunControl, SandboxError, meter,
     with_guest_stack,
 };

@@ -13,11 +13,11 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use compute_benches::Options;
-use compute_host::digest::HashThreads;
-use compute_host::job::Slice;
-use compute_host::limits::Limits;
-use compute_host::sandbox::matmul::{Kernel, Tile};
-use compute_host::sandbox::{Admitted, Invocation, Outcome, Program, Sandbox, with_guest_stack};
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::matmul::{Kernel, Tile};
+use compute_sandbox::{Admitted, Invocation, Outcome, Program, Sandbox, with_guest_stack};
 
 use self::guest::cpu_time;
 

@@ -15,7 +15,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use compute_benches::Options;
-use compute_host::sandbox::meter;
+use compute_sandbox::meter;
 
 use self::guest::{Guest, SETTINGS, Setting, cpu_time};
 

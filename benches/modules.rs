@@ -10,14 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
-use compute_host::digest::{HashThreads, MacKey};
-use compute_host::job::{Slice, WorkloadGuest};
-use compute_host::limits::Limits;
-use compute_host::modules::{CompiledCode, ModuleRecord, Modules, Quota, Recompile, StoredModules};
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{
-    Admitted, Compiler, GateLimits, Invocation, Sandbox, with_guest_stack,
-};
+use compute_jobs::job::{Slice, WorkloadGuest};
+use compute_jobs::modules::{CompiledCode, ModuleRecord, Modules, Quota, Recompile, StoredModules};
+use compute_sandbox::digest::{HashThreads, MacKey};
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Admitted, Compiler, GateLimits, Invocation, Sandbox, with_guest_stack};
 use compute_test_support::plain_node;
 use criterion::{BatchSize, Criterion, Throughput, criterion_group};
 

@@ -6,8 +6,8 @@ mod common;
 
 use std::time::{Duration, Instant};
 
-use compute_host::job::{Slice, Workload};
-use compute_host::sandbox::with_guest_stack;
+use compute_jobs::job::{Slice, Workload};
+use compute_sandbox::with_guest_stack;
 use criterion::{Criterion, criterion_group};
 use futures_util::{StreamExt as _, stream};
 

@@ -4,7 +4,7 @@
 #[allow(dead_code, reason = "each bench uses a part of it")]
 mod common;
 
-use compute_host::job::{Workload, transcode_streaming};
+use compute_jobs::job::{Workload, transcode_streaming};
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
 use futures_util::{StreamExt as _, stream};
 

@@ -5,7 +5,7 @@ use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use compute_benches::Options;
-use compute_host::prices::{
+use compute_prices::{
     Lane, LoadResult, Offer, Price, PriceBoard, ProviderName, Settings, SharedBoard,
 };
 

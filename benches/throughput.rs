@@ -14,8 +14,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use compute_host::job::{Slice, Workload, transcode_streaming};
-use compute_host::sandbox::with_guest_stack;
+use compute_jobs::job::{Slice, Workload, transcode_streaming};
+use compute_sandbox::with_guest_stack;
 use compute_test_support::precompiled_node;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
 

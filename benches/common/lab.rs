@@ -3,10 +3,10 @@
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
 
-use compute_host::digest::HashThreads;
-use compute_host::job::Slice;
-use compute_host::limits::Limits;
-use compute_host::sandbox::{Admitted, Invocation, Outcome, Sandbox, with_guest_stack};
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Admitted, Invocation, Outcome, Sandbox, with_guest_stack};
 use wasmtime::{Config, Engine, Linker, Module, OptLevel, Store, TypedFunc};
 
 use super::chains::types;

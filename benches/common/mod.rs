@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use compute_host::digest::HashThreads;
-use compute_host::job::{RunRequest, Slice, Workload};
-use compute_host::limits::Limits;
-use compute_host::modules::Modules;
-use compute_host::runner::{Capacity, WorkloadRunner};
-use compute_host::sandbox::{Execution, Invocation, Program, Sandbox};
+use compute_jobs::job::{RunRequest, Slice, Workload};
+use compute_jobs::modules::Modules;
+use compute_runner::{Capacity, WorkloadRunner};
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Execution, Invocation, Program, Sandbox};
 
 /// Returns bytes without a pattern.
 pub fn noise(bytes: usize) -> Vec<u8> {

@@ -16,15 +16,15 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode};
 use axum::routing::post;
-use compute_host::base::time::system_clock;
-use compute_host::courier::wire::{Acknowledgement, Delivery, ReceiptId};
-use compute_host::courier::{
+use compute_base::key::NodeKey;
+use compute_base::time::system_clock;
+use compute_courier::wire::{Acknowledgement, Delivery, ReceiptId};
+use compute_courier::{
     BundleContent, ForwardOutcome, Forwarder as _, HttpForwarder, OutboundBundle,
 };
-use compute_host::digest::Digest;
-use compute_host::interface::serve::{ListenerConfig, serve_network};
-use compute_host::key::NodeKey;
-use compute_host::proof::Blob;
+use compute_interface::serve::{ListenerConfig, serve_network};
+use compute_proof::Blob;
+use compute_sandbox::digest::Digest;
 use futures_util::{StreamExt as _, stream};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;

@@ -7,13 +7,13 @@ use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use compute_host::base::time::system_clock;
-use compute_host::courier::wire::ReceiptId;
-use compute_host::courier::{
+use compute_base::key::{KeyName, Signer};
+use compute_base::time::system_clock;
+use compute_courier::wire::ReceiptId;
+use compute_courier::{
     Courier, FlushEvent, FlushMode, ForwardError, ForwardOutcome, Forwarder, HttpForwarder,
     OutboundBundle,
 };
-use compute_host::key::{KeyName, Signer};
 use compute_test_support::plain_node;
 
 use super::{CONCURRENCY, bundle, carrier_key, peer, print_rate, sender, settings};

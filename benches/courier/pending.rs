@@ -8,14 +8,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use compute_host::base::time::system_clock;
-use compute_host::courier::store::{CourierStore, blob_of};
-use compute_host::courier::wire::{Acknowledgement, Receipt, ReceiptId, ReceiptState};
-use compute_host::courier::{
+use compute_base::key::{KeyName, NodeKey, Signer};
+use compute_base::time::system_clock;
+use compute_courier::store::{CourierStore, blob_of};
+use compute_courier::wire::{Acknowledgement, Receipt, ReceiptId, ReceiptState};
+use compute_courier::{
     Courier, FlushEvent, FlushMode, ForwardError, ForwardOutcome, Forwarder, OutboundBundle, Peer,
     Settings,
 };
-use compute_host::key::{KeyName, NodeKey, Signer};
 use tokio::sync::Notify;
 
 use super::{carrier_key, name, settings};

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use compute_host::sandbox::matmul::integers::{GROUP, IntegerKernel, IntegerProducts};
+use compute_sandbox::matmul::integers::{GROUP, IntegerKernel, IntegerProducts};
 
 use super::guest::cpu_time;
 use super::{Guests, print_row};

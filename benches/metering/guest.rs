@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use compute_host::sandbox::meter::{self, MeterState};
+use compute_sandbox::meter::{self, MeterState};
 use rustix::time::{ClockId, clock_gettime};
 use wasmtime::{Caller, Config, Engine, Linker, Module, Store};
 

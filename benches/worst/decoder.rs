@@ -2,10 +2,10 @@
 
 use std::sync::atomic::AtomicU64;
 
-use compute_host::digest::HashThreads;
-use compute_host::job::Slice;
-use compute_host::limits::Limits;
-use compute_host::sandbox::{Admitted, Asset, Invocation, Outcome, Sandbox, with_guest_stack};
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Admitted, Asset, Invocation, Outcome, Sandbox, with_guest_stack};
 
 use super::lab::cpu_ns;
 

@@ -1,6 +1,6 @@
 //! Kernels: chains of one operator, denormal floats, memory in random order, and host calls.
 
-use compute_host::sandbox::meter;
+use compute_sandbox::meter;
 
 use super::chains::{chain, moving};
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use compute_commands::{SEARCH_COMMAND, serve_if_search_child, serve_search};
 
-use crate::verify::{VERIFY_COMMAND, serve_one_job};
+use compute_rerun::{VERIFY_COMMAND, serve_one_job};
 
 /// Lets this program be its own compiler, worker and verifier. Call it first in `main`, instead of
 /// [`compute_sandbox::serve_if_child`], which documents the result.

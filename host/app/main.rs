@@ -1,5 +1,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    compute_host::cli::main()
+    compute_app::cli::main()
 }

@@ -47,7 +47,7 @@ pub use self::data_dir::{DataDir, DirAccess, LockedDataDir, OpenState};
 pub(crate) use self::fsck::StoreFindings;
 pub use self::queues::Queues;
 use crate::config::{Config, ConfigError};
-use crate::verify::{GuestReader, Verifier};
+use compute_rerun::{GuestReader, Verifier};
 
 pub struct Node {
     pub config: Config,

@@ -3,5 +3,5 @@
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    compute_host::cli::main()
+    compute_app::cli::main()
 }

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use async_nats::{Client, Message, Subscriber};
-use compute_host::digest::Digest;
-use compute_host::job::{RunRequest, RunSettings, Slice, Workload};
-use compute_host::key::{NodeKey, PublicKey, random_key};
-use compute_host::proof::{Blob, Job, SliceProof, profile};
-use compute_host::runner::{Capacity, WorkloadRunner};
-use compute_host::sandbox::{Outcome, WorldSettings};
+use compute_base::key::{NodeKey, PublicKey, random_key};
+use compute_jobs::job::{RunRequest, RunSettings, Slice, Workload};
+use compute_proof::{Blob, Job, SliceProof, profile};
+use compute_runner::{Capacity, WorkloadRunner};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Outcome, WorldSettings};
 use futures_util::StreamExt as _;
 use serde_json::{Value, from_value, json};
 

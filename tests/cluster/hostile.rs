@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 
 use async_nats::{Client, ConnectOptions, Event};
-use compute_host::key::random_key;
-use compute_host::proof::{Observed, SliceProof};
+use compute_base::key::random_key;
+use compute_proof::{Observed, SliceProof};
 use serde_json::{Value, json};
 
 use crate::fake::{FakeMember, GivenBatch, message};

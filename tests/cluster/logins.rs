@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use compute_host::cluster::{ClusterAccess, invite};
+use compute_cluster::{ClusterAccess, invite};
 
 use crate::server::{Member, NatsServer, serve, wait_for_members};
 use crate::signatures::machine_of;

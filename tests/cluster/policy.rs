@@ -1,6 +1,6 @@
 //! A job's policy covers all its runs, or else its client is warned.
 
-use compute_host::access::Secret;
+use compute_interface::access::Secret;
 use serde_json::json;
 
 use crate::server::{NatsServer, cluster, serve};

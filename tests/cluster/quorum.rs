@@ -2,7 +2,7 @@
 
 use std::num::NonZeroU8;
 
-use compute_host::proof::SliceProof;
+use compute_proof::SliceProof;
 use serde_json::Value;
 
 use crate::fake::FakeMember;

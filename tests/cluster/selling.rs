@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use compute_host::proof::SliceProof;
+use compute_proof::SliceProof;
 
 use crate::fake::FakeMember;
 use crate::server::{Member, NatsServer, serve, status, wait_for_members};

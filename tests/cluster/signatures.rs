@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use compute_host::job::Tenant;
-use compute_host::proof::SliceProof;
-use compute_host::runner::ProofStore;
+use compute_jobs::job::Tenant;
+use compute_proof::SliceProof;
+use compute_runner::ProofStore;
 use serde_json::Value;
 
 use crate::server::{Member, NatsServer, serve, wait_for_members};

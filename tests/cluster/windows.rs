@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use async_nats::{ConnectOptions, Message};
-use compute_host::digest::Digest;
-use compute_host::job::Workload;
-use compute_host::limits::Limits;
-use compute_host::sandbox::WorldSettings;
+use compute_jobs::job::Workload;
+use compute_sandbox::WorldSettings;
+use compute_sandbox::digest::Digest;
+use compute_sandbox::limits::Limits;
 use futures_util::StreamExt as _;
 use serde_json::json;
 

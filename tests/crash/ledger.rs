@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read as _;
 
-use compute_host::courier::Courier;
-use compute_host::courier::wire::{Acknowledgement, ReceiptId, ReceiptState};
+use compute_courier::Courier;
+use compute_courier::wire::{Acknowledgement, ReceiptId, ReceiptState};
 
 use crate::nodes;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use compute_host::proof::SliceProof;
 use compute_market::Money;
+use compute_proof::SliceProof;
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 

@@ -9,16 +9,14 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{Next, from_fn};
-use compute_host::base::time::system_clock;
-use compute_host::courier::carrier_routes;
-use compute_host::courier::wire::{ReceiptId, Sender};
-use compute_host::courier::{
-    Courier, FlushMode, Forwarder, HttpForwarder, Peer, Settings, Summary,
-};
-use compute_host::digest::Digest;
-use compute_host::interface::serve::{ListenerConfig, serve_network};
-use compute_host::key::{KeyName, NodeKey, PublicKey, Signer};
-use compute_host::proof::Blob;
+use compute_base::key::{KeyName, NodeKey, PublicKey, Signer};
+use compute_base::time::system_clock;
+use compute_courier::carrier_routes;
+use compute_courier::wire::{ReceiptId, Sender};
+use compute_courier::{Courier, FlushMode, Forwarder, HttpForwarder, Peer, Settings, Summary};
+use compute_interface::serve::{ListenerConfig, serve_network};
+use compute_proof::Blob;
+use compute_sandbox::digest::Digest;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -99,7 +97,7 @@ pub fn flush<F: Forwarder>(
     courier: &Arc<Courier>,
     forwarder: F,
     to: &Peer,
-    on_event: impl FnMut(compute_host::courier::FlushEvent),
+    on_event: impl FnMut(compute_courier::FlushEvent),
 ) -> Summary {
     let route = |_: Option<&KeyName>| Ok(Some(to.clone()));
     let mode = FlushMode::All { retry_for: Duration::ZERO };

@@ -4,8 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-use compute_host::courier::Peer;
-use compute_host::digest::Digest;
+use compute_courier::Peer;
+use compute_sandbox::digest::Digest;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::nodes;

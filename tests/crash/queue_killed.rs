@@ -8,15 +8,17 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use compute_host::digest::Digest;
-use compute_host::job::{JobSpec, RunOptions, SliceId, Tenant, Workload};
-use compute_host::key::Signer;
-use compute_host::modules::{ModuleRecord, Modules, Quota, StoredModules};
-use compute_host::queue::{TaskId, TaskPhase};
-use compute_host::runner::{Capacity, ProofStore, WorkloadRunner};
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{Outcome, Sandbox};
-use compute_host::tasks::{QueueLimits, Settings, SliceJob, SliceQueue, TaskOutcome, TaskOutput};
+use compute_base::key::Signer;
+use compute_jobs::job::{JobSpec, RunOptions, SliceId, Tenant, Workload};
+use compute_jobs::modules::{ModuleRecord, Modules, Quota, StoredModules};
+use compute_runner::{Capacity, ProofStore, WorkloadRunner};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::{Outcome, Sandbox};
+use compute_tasks::queue::{TaskId, TaskPhase};
+use compute_tasks::slice_tasks::{
+    QueueLimits, Settings, SliceJob, SliceQueue, TaskOutcome, TaskOutput,
+};
 use serde::{Deserialize, Serialize};
 
 use crate::nodes;

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use compute_host::courier::carrier_routes;
-use compute_host::courier::wire::ReceiptId;
-use compute_host::courier::{
+use compute_courier::carrier_routes;
+use compute_courier::wire::ReceiptId;
+use compute_courier::{
     Courier, FlushEvent, ForwardError, ForwardOutcome, Forwarder, HttpForwarder, OutboundBundle,
 };
 use rustix::process::{Signal, getpid, kill_process};

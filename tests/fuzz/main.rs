@@ -15,7 +15,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use agree::{Engines, GAS, Verdict, differs_in_a_worker};
-use compute_host::sandbox::with_guest_stack;
+use compute_sandbox::with_guest_stack;
 use compute_test_support::{plain_node, root, size};
 use tally::Tally;
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use compute_host::sandbox::meter;
+use compute_sandbox::meter;
 use wasmparser::{ConstExpr, DataKind, ElementKind, Parser, Payload};
 
 use super::agree::{LITTLE_GAS, Verdict};

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex};
 use std::time::SystemTime;
 
-use compute_host::job::{RunRequest, Slice, Tenant, Workload};
-use compute_host::runner::{ActiveRun, Capacity, RunProgress, WorkloadRunner};
+use compute_jobs::job::{RunRequest, Slice, Tenant, Workload};
+use compute_runner::{ActiveRun, Capacity, RunProgress, WorkloadRunner};
 use tokio::task::{JoinHandle, JoinSet, yield_now};
 
 use crate::support::{Workplace, noise, with};

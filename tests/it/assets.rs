@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 
-use compute_host::sandbox::mapped::MAPPED_BYTES_MIN;
+use compute_sandbox::mapped::MAPPED_BYTES_MIN;
 
 use crate::support::raw_http::{read_status, send_head};
 use crate::support::{TestNode, Workplace, blake3, wasi};

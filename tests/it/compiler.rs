@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::Arc;
 
-use compute_host::digest::Digest;
-use compute_host::job::{Workload, WorkloadGuest};
-use compute_host::modules::{Modules, ModulesError};
-use compute_host::sandbox::{
+use compute_jobs::job::{Workload, WorkloadGuest};
+use compute_jobs::modules::{Modules, ModulesError};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{
     Admitted, COMPILE_COMMAND, Compiler, CompilerError, GateLimits, GateReport, LIMITS, Sandbox,
     SandboxError, to_binary,
 };

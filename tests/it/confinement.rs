@@ -7,7 +7,7 @@ use std::io;
 use std::os::unix::net::UnixStream;
 use std::process::Command;
 
-use compute_host::sandbox::worker::{Bounds, ProcessPurpose, confine};
+use compute_sandbox::worker::{Bounds, ProcessPurpose, confine};
 
 use crate::support::Ran;
 

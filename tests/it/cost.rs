@@ -4,12 +4,12 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use compute_host::digest::HashThreads;
-use compute_host::job::{Slice, WorkloadGuest};
-use compute_host::limits::Limits;
-use compute_host::modules::{Modules, Recompile};
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{
+use compute_jobs::job::{Slice, WorkloadGuest};
+use compute_jobs::modules::{Modules, Recompile};
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     Admitted, CodeTier, CompileEngine, Compiler, GateLimits, Invocation, Outcome, PrepareError,
     Sandbox, SandboxError,
 };

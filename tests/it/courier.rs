@@ -38,7 +38,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 use std::time::SystemTime;
 
-use compute_host::key::{Keyring, NodeKey};
+use compute_base::key::{Keyring, NodeKey};
 use serde_json::Value;
 
 use crate::support::workplace::BY_THE_NODE;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
-use compute_host::metrics::{MetricFamily, MetricKind, TABLE};
+use compute_app::metrics::{MetricFamily, MetricKind, TABLE};
 use serde_json::Value;
 
 use crate::support::{Ran, Workplace, require, root};

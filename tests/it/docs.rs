@@ -3,9 +3,9 @@
 
 use std::process::Command;
 
-use compute_host::metrics::{MetricFamily, TABLE};
-use compute_host::prices::LoadResult;
-use compute_host::sandbox::{LIMITS, Limit};
+use compute_app::metrics::{MetricFamily, TABLE};
+use compute_prices::LoadResult;
+use compute_sandbox::{LIMITS, Limit};
 
 use crate::support::{Ran, Workplace, blake3, precompiled_node, require, reserve_port, root};
 

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::SystemTime;
 
-use compute_host::key::{Keyring, NodeKey, PublicKey};
+use compute_base::key::{Keyring, NodeKey, PublicKey};
 
 use crate::courier::wire;
 use crate::modules::{digest, text};

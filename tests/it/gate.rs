@@ -1,7 +1,7 @@
 //! Modules that the gate refuses, and its messages.
 
-use compute_host::digest::Digest;
-use compute_host::sandbox::{
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{
     Admitted, Compiler, FILE_BYTES_MAX, GateLimits, GateReport, LIMITS, LimitName, Position,
     PrepareError, Refusal, Rule,
 };

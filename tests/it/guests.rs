@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 use std::io::Read as _;
 use std::path::PathBuf;
 
-use compute_host::digest::Digest;
-use compute_host::job::{Asset, IMAGE, RunRequest, Slice, Workload, transcode_streaming};
-use compute_host::runner::{Capacity, RunAnswer, WorkloadRunner};
-use compute_host::sandbox::{Outcome, Trap};
+use compute_jobs::job::{Asset, IMAGE, RunRequest, Slice, Workload, transcode_streaming};
+use compute_runner::{Capacity, RunAnswer, WorkloadRunner};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Outcome, Trap};
 
 use crate::modules::{digest, text};
 use crate::support::{Workplace, blake3, noise, root, with};

@@ -21,12 +21,12 @@ mod start;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-use compute_host::digest::HashThreads;
-use compute_host::job::{OpenSlice, Slice, SliceId};
-use compute_host::limits::Limits;
-use compute_host::proof::SliceProof;
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{
+use compute_jobs::job::{OpenSlice, Slice, SliceId};
+use compute_proof::SliceProof;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     Admitted, Asset, CodeTier, Compiler, EngineKind, Execution, Input, Invocation, Outcome,
     Program, Reference, Refusal, Sandbox, meter,
 };

@@ -8,11 +8,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use compute_host::digest::HashThreads;
-use compute_host::job::Slice;
-use compute_host::limits::Limits;
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     Admitted, CodeTier, Compiler, Invocation, Outcome, OutputListener, Program, RunControl,
     Sandbox, SandboxError, WorkerError,
 };

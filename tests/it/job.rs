@@ -6,11 +6,11 @@ use std::fs;
 use std::sync::mpsc;
 use std::sync::{Arc, Mutex};
 
-use compute_host::digest::{Digest, MacKey};
-use compute_host::job::WorkloadGuest;
-use compute_host::limits::Limits;
-use compute_host::modules::{CompiledCode, ModuleKey, ModuleRecord, Modules, Quota, StoredModules};
-use compute_host::sandbox::{Admitted, Input, InputError, Invocation, Outcome, Sandbox};
+use compute_jobs::job::WorkloadGuest;
+use compute_jobs::modules::{CompiledCode, ModuleKey, ModuleRecord, Modules, Quota, StoredModules};
+use compute_sandbox::digest::{Digest, MacKey};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Admitted, Input, InputError, Invocation, Outcome, Sandbox};
 
 use crate::support::fixtures::ENDLESS;
 use crate::support::{Workplace, blake3};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
-use compute_host::key::{KeyError, KeyOwner, Keyring, NodeKey, PublicKey, Rotation, Signer};
+use compute_base::key::{KeyError, KeyOwner, Keyring, NodeKey, PublicKey, Rotation, Signer};
 use serde_json::Value;
 
 use crate::support::{Ran, Workplace};

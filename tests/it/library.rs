@@ -2,9 +2,9 @@
 
 use std::path::Path;
 
-use compute_host::job::{RunRequest, Slice, Workload};
-use compute_host::runner::{Capacity, WorkloadRunner};
-use compute_host::verify::verify_result;
+use compute_jobs::job::{RunRequest, Slice, Workload};
+use compute_rerun::verify_result;
+use compute_runner::{Capacity, WorkloadRunner};
 
 use crate::support::{plain_node, root};
 
@@ -32,6 +32,6 @@ async fn only_the_true_result_of_a_confined_run_is_confirmed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_with_threads_is_told_to_call_earlier() {
-    let error = compute_host::serve_if_child().unwrap_err().to_string();
+    let error = compute_app::serve_if_child().unwrap_err().to_string();
     assert!(error.contains("before any thread starts"), "{error}");
 }

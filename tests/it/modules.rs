@@ -3,11 +3,11 @@
 
 use std::fs;
 
-use compute_host::digest::Digest;
-use compute_host::modules::{
+use compute_jobs::modules::{
     AddedModule, Listed, ModuleKey, ModuleRecord, Quota, StoredError, StoredModules,
 };
-use compute_host::sandbox::{Admitted, meter};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Admitted, meter};
 
 use crate::support::{Ran, Workplace};
 

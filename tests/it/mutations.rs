@@ -13,10 +13,10 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
-use compute_host::digest::HashThreads;
-use compute_host::job::Slice;
-use compute_host::limits::Limits;
-use compute_host::sandbox::{
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     Admitted, Asset, Compiler, Execution, Input, Invocation, NativeCode, Outcome, Program, Sandbox,
     SandboxError,
 };

@@ -1,6 +1,6 @@
 //! The node on the oldest supported kernel. `isolation/snapshots.rs` has the test of snapshots.
 
-use compute_host::sandbox::{KernelFeature, deny_changes};
+use compute_sandbox::{KernelFeature, deny_changes};
 
 use crate::support::kernel::on_linux_5_15;
 use crate::support::{TestNode, Workplace, root};

@@ -124,7 +124,7 @@ fn the_pod_of_a_member_starts_and_answers_its_probes() {
     let scaler = &objects[1]["spec"];
     assert_eq!(scaler["scaleTargetRef"]["name"], objects[0]["metadata"]["name"]);
     let metric = &scaler["metrics"][0]["external"]["metric"]["name"];
-    assert!(compute_host::metrics::TABLE.iter().any(|family| metric == family.name), "{metric}");
+    assert!(compute_app::metrics::TABLE.iter().any(|family| metric == family.name), "{metric}");
 }
 
 /// Starts the command of the documented drop-in with its umask, but without systemd.

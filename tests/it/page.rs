@@ -10,7 +10,7 @@ mod runs;
 use std::fmt::Write as _;
 use std::net::TcpListener;
 
-use compute_host::proof::SliceProof;
+use compute_proof::SliceProof;
 use serde_json::Value;
 
 use self::markup::{Element, Markup, unescape};

@@ -13,14 +13,14 @@ mod videos;
 
 use std::time::{Duration, SystemTime};
 
-use compute_host::digest::Digest;
-use compute_host::key::NodeKey;
-use compute_host::limits::Usage;
-use compute_host::proof::{
+use compute_base::key::NodeKey;
+use compute_proof::{
     Agreement, Blob, Certificate, Claim, Job, JobLimits, Observed, OwnersProof, SliceProof,
     profile, profile_of, world_of,
 };
-use compute_host::sandbox::{Outcome, WorldSettings, WorldVersion};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::limits::Usage;
+use compute_sandbox::{Outcome, WorldSettings, WorldVersion};
 
 use crate::support::{Workplace, fixtures, root, with};
 

@@ -8,14 +8,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use compute_host::digest::Digest;
-use compute_host::job::{Asset, JobSpec, Reuse, RunOptions, Tenant, Workload};
-use compute_host::key::{NodeKey, Signer};
-use compute_host::modules::{ModuleRecord, Modules, Quota, StoredModules};
-use compute_host::queue::{QueueError, QueueStats, TaskId, TaskPhase};
-use compute_host::runner::{Capacity, ProofStore, WorkloadRunner};
-use compute_host::sandbox::{Outcome, Sandbox};
-use compute_host::tasks::{QueueLimits, Settings, SliceJob, SliceQueue, TaskOutcome};
+use compute_base::key::{NodeKey, Signer};
+use compute_jobs::job::{Asset, JobSpec, Reuse, RunOptions, Tenant, Workload};
+use compute_jobs::modules::{ModuleRecord, Modules, Quota, StoredModules};
+use compute_runner::{Capacity, ProofStore, WorkloadRunner};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Outcome, Sandbox};
+use compute_tasks::queue::{QueueError, QueueStats, TaskId, TaskPhase};
+use compute_tasks::slice_tasks::{QueueLimits, Settings, SliceJob, SliceQueue, TaskOutcome};
 use tokio::sync::oneshot;
 use tokio::task::{JoinHandle, yield_now};
 

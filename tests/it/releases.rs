@@ -7,7 +7,7 @@ mod proofs;
 
 use std::process::Command;
 
-use compute_host::prices::{Lane, Settings, SharedBoard};
+use compute_prices::{Lane, Settings, SharedBoard};
 
 use crate::support::{TestNode, Workplace, file_of_run, root};
 
@@ -374,5 +374,5 @@ fn a_lane_in_a_config_may_have_the_first_name_of_its_workload() {
     let prices = "default = { run = '1', gas = '1', bytes = '1' }, media = { gas = '2' }";
     let node = TestNode::with_config(&format!("[market]\nunit = 'EUR'\nprices = {{ {prices} }}"));
     let list = node.get("/v1/price-list").text();
-    assert!(list.contains(&compute_host::job::IMAGE.digest().to_string()), "{list}");
+    assert!(list.contains(&compute_jobs::job::IMAGE.digest().to_string()), "{list}");
 }

@@ -18,12 +18,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use compute_host::digest::Digest;
-use compute_host::job::SliceId;
-use compute_host::key::NodeKey;
-use compute_host::proof::{Claim, Job, SliceProof};
-use compute_host::sandbox::Outcome;
+use compute_base::key::NodeKey;
+use compute_jobs::job::SliceId;
 use compute_market::Money;
+use compute_proof::{Claim, Job, SliceProof};
+use compute_sandbox::Outcome;
+use compute_sandbox::digest::Digest;
 use serde_json::Value;
 
 use self::relay::{Relay, response};

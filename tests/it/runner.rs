@@ -4,17 +4,17 @@
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
-use compute_host::digest::Digest;
-use compute_host::job::{
+use compute_base::key::{NodeKey, Signer};
+use compute_jobs::job::{
     Asset, JobError, RunRequest, Slice, SliceId, Tenant, Workload, transcode_streaming,
 };
-use compute_host::key::{NodeKey, Signer};
-use compute_host::modules::Modules;
-use compute_host::proof::world_of;
-use compute_host::runner::{
+use compute_jobs::modules::Modules;
+use compute_proof::world_of;
+use compute_runner::{
     CacheSource, Capacity, ProofStore, RunAnswer, RunError, SourceCounts, WorkloadRunner,
 };
-use compute_host::sandbox::{Outcome, Sandbox, WorldSettings, WorldVersion};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Outcome, Sandbox, WorldSettings, WorldVersion};
 use proptest::prelude::*;
 use tokio::task::JoinSet;
 

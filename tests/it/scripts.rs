@@ -63,6 +63,6 @@ fn a_script_is_an_asset_of_the_interpreter() {
     let ran = here.run("compute run --json --python count.py --arg --all data").json();
     let job = &ran[0]["job"];
     assert_eq!(job["world"]["asset_names"], serde_json::json!(["count.py"]));
-    let arguments = compute_host::digest::Digest::of(b"/assets/count.py\0--all").to_string();
+    let arguments = compute_sandbox::digest::Digest::of(b"/assets/count.py\0--all").to_string();
     assert_eq!(job["args"], arguments);
 }

@@ -4,7 +4,7 @@ mod outputs;
 mod repeats;
 mod standard_input;
 
-use compute_host::digest::Digest;
+use compute_sandbox::digest::Digest;
 
 use crate::support::fixtures::{COPY, returning, returning_wasm};
 use crate::support::{Workplace, blake3};

@@ -6,7 +6,7 @@ mod records;
 
 use std::io::Write as _;
 
-use compute_host::split::SplitProof;
+use compute_split::SplitProof;
 use data_encoding::BASE64;
 
 use crate::support::fixtures::{COPY, FAILING, forged};

@@ -1,10 +1,10 @@
 //! Proof store: durability and eviction.
 
-use compute_host::digest::Digest;
-use compute_host::job::{SliceId, Tenant};
-use compute_host::proof::SliceProof;
-use compute_host::runner::ProofStore;
-use compute_host::sandbox::Outcome;
+use compute_jobs::job::{SliceId, Tenant};
+use compute_proof::SliceProof;
+use compute_runner::ProofStore;
+use compute_sandbox::Outcome;
+use compute_sandbox::digest::Digest;
 
 use crate::support::{Workplace, fixtures};
 

@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 
-use compute_host::digest::Digest;
-use compute_host::job::RunSettings;
-use compute_host::key::NodeKey;
-use compute_host::limits::{Limits, Usage};
-use compute_host::proof::{Claim, Job, Observed, SliceProof};
-use compute_host::sandbox::{
+use compute_base::key::NodeKey;
+use compute_compare::{Matrix, RunCount};
+use compute_jobs::job::RunSettings;
+use compute_proof::{Claim, Job, Observed, SliceProof};
+use compute_rerun::{
+    DiffSide, Difference, GuestModule, JobInputs, NamedGuest, SliceSource, Verifier, diff,
+};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::limits::{Limits, Usage};
+use compute_sandbox::{
     EngineKind, Execution, Input, InputError, Invocation, Outcome, Reference, RunControl,
     SandboxError, meter,
-};
-use compute_host::verify::{
-    DiffSide, Difference, GuestModule, JobInputs, Matrix, NamedGuest, RunCount, SliceSource,
-    Verifier, diff,
 };
 use serde_json::json;
 

@@ -14,12 +14,12 @@ mod changes;
 use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
-use compute_host::digest::HashThreads;
-use compute_host::job::Slice;
-use compute_host::limits::Limits;
-use compute_host::sandbox::examine::UNKEPT_FILES;
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::HashThreads;
+use compute_sandbox::examine::UNKEPT_FILES;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     Admitted, Asset, CodeTier, Compiler, EngineKind, Execution, Invocation, Outcome, Program,
     Reference, Sandbox, TraceWindow, WorldSettings, WorldStart, meter,
 };

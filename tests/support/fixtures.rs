@@ -2,12 +2,12 @@
 
 use std::time::{Duration, SystemTime};
 
-use compute_host::digest::Digest;
-use compute_host::job::SliceId;
-use compute_host::key::NodeKey;
-use compute_host::limits::{Limits, Usage};
-use compute_host::proof::{Blob, Claim, Job, Observed, SliceProof, profile};
-use compute_host::sandbox::{Execution, Outcome, WorldSettings};
+use compute_base::key::NodeKey;
+use compute_jobs::job::SliceId;
+use compute_proof::{Blob, Claim, Job, Observed, SliceProof, profile};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::limits::{Limits, Usage};
+use compute_sandbox::{Execution, Outcome, WorldSettings};
 
 /// A guest that outputs its slice, of up to one mebibyte.
 pub const COPY: &str = r#"(module

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use compute_host::digest::Digest;
-use compute_host::job::Tenant;
-use compute_host::node::DataDir;
-use compute_host::proof::SliceProof;
-use compute_host::runner::ProofStore;
-use compute_host::sandbox::{Execution, Outcome};
+use compute_app::node::DataDir;
+use compute_jobs::job::Tenant;
 use compute_market::{Authorship, Bill, Earned, Market, MemberWork, Money};
+use compute_proof::SliceProof;
+use compute_runner::ProofStore;
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Execution, Outcome};
 use serde_json::Value;
 
 use super::fixtures::{self, COPY, ENDLESS};

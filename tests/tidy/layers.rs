@@ -46,7 +46,7 @@ fn the_code_map_has_each_package_below_its_dependencies() {
     for package in rows.map(|row| row.split('`').nth(1).unwrap()) {
         above.insert(package.to_owned());
         // Its manifest is that of the workspace.
-        if package != "app" {
+        if package != "library" {
             let below = Vec::from_iter(built_for(package).difference(&above).cloned());
             assert!(below.is_empty(), "`{package}` depends on {below:?}");
         }

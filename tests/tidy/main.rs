@@ -208,11 +208,11 @@ fn homes() -> BTreeMap<String, BTreeSet<String>> {
 fn packages() -> Vec<(String, PathBuf)> {
     let folders = std::fs::read_dir(root().join("host")).unwrap();
     let folders = folders.map(|entry| entry.unwrap().path());
-    let own = folders.filter(|folder| !folder.ends_with("app")).map(|folder| {
+    let own = folders.filter(|folder| !folder.ends_with("library")).map(|folder| {
         let name = folder.file_name().unwrap().to_str().unwrap().to_owned();
         (name, folder)
     });
-    own.chain([("node".to_owned(), root().to_owned())]).collect()
+    own.chain([("library".to_owned(), root().to_owned())]).collect()
 }
 
 #[test]

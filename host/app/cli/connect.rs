@@ -14,7 +14,7 @@ use tokio::runtime::Runtime;
 
 use super::{print_error, print_notice};
 use crate::node::{DataDir, DirAccess, LockedDataDir, NodeError, OpenNotice};
-use crate::verify::CodeCaches;
+use compute_rerun::CodeCaches;
 
 /// Poll interval while another process holds the directory: it may be released, or a node may start
 /// to serve.

@@ -138,7 +138,9 @@ fn parse_all(document: &str) -> Vec<(String, Result<(), clap::Error>)> {
 fn each_command_line_of_the_documents_parses() {
     let mut count = 0;
     let mut failures = String::new();
-    for document in documents_below(Path::new(env!("CARGO_MANIFEST_DIR"))) {
+    for document in
+        documents_below(Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).unwrap())
+    {
         for (line, result) in parse_all(&fs::read_to_string(&document).unwrap()) {
             count += 1;
             if let Err(error) = result {

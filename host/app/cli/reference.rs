@@ -124,16 +124,13 @@ fn add_settings(section: &str, blocks: &mut Vec<String>) {
 }
 
 fn assert_current(page: &str, blocks: &[String]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference").join(page);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference").join(page);
     let generated = blocks.join("\n\n") + "\n";
     if std::env::var_os("BLESS").is_some() {
         fs::write(&path, &generated).unwrap();
     }
     let is_current = fs::read_to_string(&path).unwrap() == generated;
-    assert!(
-        is_current,
-        "{page} is stale; run `BLESS=1 cargo test -p compute-host --lib reference`"
-    );
+    assert!(is_current, "{page} is stale; run `BLESS=1 cargo test -p compute-app --lib reference`");
 }
 
 #[test]

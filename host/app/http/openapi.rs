@@ -233,7 +233,7 @@ mod tests {
     /// `BLESS=1` rewrites the golden file.
     #[test]
     fn the_description_of_the_api_is_the_golden_file() {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/vectors/openapi.json");
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors/openapi.json");
         if std::env::var_os("BLESS").is_some() {
             std::fs::write(&file, &*TEXT).unwrap();
         }

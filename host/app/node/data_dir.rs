@@ -59,7 +59,7 @@ use tempfile::TempDir;
 
 use super::{NodeError, OpenNotice};
 use crate::config::{COMMENTED, Config};
-use crate::verify::CodeCaches;
+use compute_rerun::CodeCaches;
 
 /// Name of the file in the state directory with the secret for `cache/`.
 const CACHE_KEY: &str = "cache.key";

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use compute_host::digest::Digest;
+use compute_sandbox::digest::Digest;
 use serde_json::json;
 
 use super::search::{findings, names_in};

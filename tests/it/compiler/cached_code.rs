@@ -3,10 +3,10 @@
 use std::fs;
 use std::sync::Arc;
 
-use compute_host::digest::MacKey;
-use compute_host::job::{Tenant, WorkloadGuest};
-use compute_host::modules::{CompiledCode, Modules};
-use compute_host::sandbox::{Admitted, Compiler, GateLimits, Sandbox};
+use compute_jobs::job::{Tenant, WorkloadGuest};
+use compute_jobs::modules::{CompiledCode, Modules};
+use compute_sandbox::digest::MacKey;
+use compute_sandbox::{Admitted, Compiler, GateLimits, Sandbox};
 
 use super::queue::distinct;
 use super::{Workplace, settings, tries};

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use compute_host::digest::Digest;
-use compute_host::job::WorkloadGuest;
-use compute_host::modules::{Modules, Recompile};
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{Compiler, GateLimits, GateReport, LimitName, PrepareError, Sandbox};
+use compute_jobs::job::WorkloadGuest;
+use compute_jobs::modules::{Modules, Recompile};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::{Compiler, GateLimits, GateReport, LimitName, PrepareError, Sandbox};
 
 use super::{CONFINED_BY_ALL, Workplace, frame, settings};
 use crate::support::plain_node;

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::task::Poll;
 
-use compute_host::job::{Tenant, WorkloadGuest};
-use compute_host::modules::ModulesError;
-use compute_host::sandbox::{Admitted, COMPILE_COMMAND};
-use compute_host::verify::VERIFY_COMMAND;
+use compute_jobs::job::{Tenant, WorkloadGuest};
+use compute_jobs::modules::ModulesError;
+use compute_rerun::VERIFY_COMMAND;
+use compute_sandbox::{Admitted, COMPILE_COMMAND};
 
 use super::{MEMORY_BYTES, Workplace, modules, piped};
 use crate::support::{plain_node, wait_for};

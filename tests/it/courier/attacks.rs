@@ -5,8 +5,8 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, TcpStream};
 use std::time::Duration;
 
-use compute_host::courier::wire::Delivery;
-use compute_host::key::NodeKey;
+use compute_base::key::NodeKey;
+use compute_courier::wire::Delivery;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::Side;

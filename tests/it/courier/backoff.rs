@@ -38,7 +38,7 @@ fn due_times_and_circuit_breakers_survive_a_restart() {
     // Each failure doubles the bound, so after a few failures a due time is far enough away for the
     // checks below.
     let is_far = || {
-        let now_ms = compute_host::base::time::system_clock();
+        let now_ms = compute_base::time::system_clock();
         let due = due_ms(&carrier);
         due.len() == 3 && due.iter().all(|due_ms| *due_ms > now_ms + 20_000)
     };

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use compute_host::courier::wire::{Acknowledgement, Delivery, SignedRefusal};
-use compute_host::key::NodeKey;
-use compute_host::proof::Blob;
+use compute_base::key::NodeKey;
+use compute_courier::wire::{Acknowledgement, Delivery, SignedRefusal};
+use compute_proof::Blob;
 use data_encoding::BASE64;
 
 use super::proxy::{Fault, Forger, Proxy, answer};
@@ -397,7 +397,7 @@ fn a_flush_obeys_retry_after() {
     let Setup { carrier, proxy, destination: _destination, _node } = setup();
     let id = carrier.send(b"a bundle", "alice");
     proxy.set(Fault::Answer(answer("503 Service Unavailable", "retry-after: 1000\r\n", b"")));
-    let before_ms = compute_host::base::time::system_clock();
+    let before_ms = compute_base::time::system_clock();
     assert_eq!(
         carrier.run("flush --retry-for 30s").code,
         1,

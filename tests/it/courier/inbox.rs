@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::time::{Duration, UNIX_EPOCH};
 
-use compute_host::courier::wire::{BundleVersion, Delivery, FileAttributes};
-use compute_host::key::{NodeKey, PublicKey};
+use compute_base::key::{NodeKey, PublicKey};
+use compute_courier::wire::{BundleVersion, Delivery, FileAttributes};
 use data_encoding::BASE64;
 
 use super::Side;

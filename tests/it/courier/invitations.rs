@@ -2,7 +2,7 @@
 
 use std::fs::File;
 
-use compute_host::base::time::system_clock;
+use compute_base::time::system_clock;
 
 use super::Side;
 use super::proxy::{Fault, Proxy, answer};

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 
-use compute_host::courier::tls::client_config;
+use compute_courier::tls::client_config;
 use rustix::process::Signal;
 use rustls::{ClientConnection, StreamOwned};
 

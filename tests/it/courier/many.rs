@@ -8,13 +8,13 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use compute_host::base::time::system_clock;
-use compute_host::courier::wire::Acknowledgement;
-use compute_host::courier::{
+use compute_base::key::{NodeKey, Signer};
+use compute_base::time::system_clock;
+use compute_courier::wire::Acknowledgement;
+use compute_courier::{
     Courier, FlushEvent, FlushMode, ForwardError, ForwardOutcome, Forwarder, OutboundBundle, Peer,
     Settings,
 };
-use compute_host::key::{NodeKey, Signer};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::sync::Notify;
 

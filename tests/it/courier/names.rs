@@ -1,7 +1,7 @@
 //! Names of files, which travel with their bundles.
 
-use compute_host::courier::wire::{BundleVersion, Delivery, FileAttributes};
-use compute_host::key::NodeKey;
+use compute_base::key::NodeKey;
+use compute_courier::wire::{BundleVersion, Delivery, FileAttributes};
 use data_encoding::BASE64;
 
 use super::Side;

@@ -7,8 +7,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
-use compute_host::courier::wire::{Acknowledgement, Delivery};
-use compute_host::key::NodeKey;
+use compute_base::key::NodeKey;
+use compute_courier::wire::{Acknowledgement, Delivery};
 
 use super::Side;
 use super::wire::{deliver, delivery, part_request};

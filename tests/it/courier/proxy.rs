@@ -38,7 +38,7 @@ pub enum Fault {
 /// Secrets that a forger may have.
 pub struct Forger {
     /// The destination's own key: the worst case.
-    pub destination: compute_host::key::NodeKey,
+    pub destination: compute_base::key::NodeKey,
 }
 
 pub struct Proxy {

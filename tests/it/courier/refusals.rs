@@ -3,8 +3,8 @@
 use std::io::Write as _;
 use std::time::{Duration, Instant};
 
-use compute_host::courier::wire::Delivery;
-use compute_host::key::NodeKey;
+use compute_base::key::NodeKey;
+use compute_courier::wire::Delivery;
 
 use super::Side;
 use super::proxy::{Fault, Proxy};
@@ -169,7 +169,7 @@ fn the_carrier_shows_the_reason_of_a_refusal() {
     );
     let due_ms = carrier.json("list")[0]["due_ms"].as_u64().unwrap();
     assert!(
-        due_ms >= compute_host::base::time::system_clock() + 50_000,
+        due_ms >= compute_base::time::system_clock() + 50_000,
         "the node has requested a pause of a minute"
     );
     destination.run(&format!("drop {}", destination.ids("--received")[0])).output();

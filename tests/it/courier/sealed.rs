@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 use std::time::SystemTime;
 
+use compute_base::key::Keyring;
 use compute_base::private_file::replace;
-use compute_host::courier::sealed::SealedHeader;
-use compute_host::key::Keyring;
+use compute_courier::sealed::SealedHeader;
 
 use super::names::receiver;
 use super::proxy::{Fault, Proxy};

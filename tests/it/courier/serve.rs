@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
 use std::time::Instant;
 
-use compute_host::key::NodeKey;
+use compute_base::key::NodeKey;
 use rustix::process::Signal;
 
 use super::proxy::{Fault, Proxy};

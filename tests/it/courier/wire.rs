@@ -2,10 +2,10 @@
 
 use std::net::SocketAddr;
 
-use compute_host::courier::wire::Delivery;
-use compute_host::digest::Digest;
-use compute_host::key::{NodeKey, PublicKey};
-use compute_host::proof::Blob;
+use compute_base::key::{NodeKey, PublicKey};
+use compute_courier::wire::Delivery;
+use compute_proof::Blob;
+use compute_sandbox::digest::Digest;
 use data_encoding::BASE64;
 
 use crate::support::Message;
@@ -38,7 +38,7 @@ pub fn delivery(bundle: &[u8], carrier: &NodeKey, destination: PublicKey) -> Del
         destination,
         carrier: carrier.public(),
         hops: 1,
-        expires_ms: compute_host::base::time::system_clock() + 3_600_000,
+        expires_ms: compute_base::time::system_clock() + 3_600_000,
     }
 }
 

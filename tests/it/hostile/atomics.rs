@@ -1,7 +1,7 @@
 //! Guests that use atomic operators where the standard forbids it, that would use them with other
 //! threads, and that try to make their lowering expensive.
 
-use compute_host::sandbox::{Outcome, Trap};
+use compute_sandbox::{Outcome, Trap};
 
 use super::compile_bombs::refused_or_compiles;
 use super::{LIMITS, MEMORY, RUN, ends, refusal, refused, run_module};

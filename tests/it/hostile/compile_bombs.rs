@@ -1,7 +1,7 @@
 //! Compile bombs: modules of shapes that keep the optimising compiler busy. The gate refuses each,
 //! or the baseline compiler compiles it within its bounds.
 
-use compute_host::sandbox::{Compiler, GateLimits, PrepareError, SandboxError};
+use compute_sandbox::{Compiler, GateLimits, PrepareError, SandboxError};
 
 use super::{MEMORY, RUN};
 use crate::support::{plain_node, size};

@@ -1,7 +1,7 @@
 //! `matmul_f64` with arguments at and beyond each limit. `examples/verifier/check.py` compares its
 //! results with an independent implementation.
 
-use compute_host::sandbox::{Execution, Outcome, Trap};
+use compute_sandbox::{Execution, Outcome, Trap};
 
 use super::{Everywhere, LIMITS, PRELUDE};
 

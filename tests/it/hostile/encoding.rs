@@ -1,7 +1,7 @@
 //! Encodings that lie about lengths, counts, order, and kinds.
 
-use compute_host::sandbox::{Admitted, GateReport, Invocation, Outcome};
-use compute_host::sandbox::{GateLimits, Input};
+use compute_sandbox::{Admitted, GateReport, Invocation, Outcome};
+use compute_sandbox::{GateLimits, Input};
 
 use super::{LIMITS, open, refusal, sandbox};
 

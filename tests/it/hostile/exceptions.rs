@@ -1,7 +1,7 @@
 //! Guests that throw what nobody catches, that use handlers against the limits, and that try to
 //! make the lowering of exceptions expensive.
 
-use compute_host::sandbox::{Admitted, Compiler, Outcome, SandboxError, Trap};
+use compute_sandbox::{Admitted, Compiler, Outcome, SandboxError, Trap};
 
 use super::{LIMITS, MEMORY, RUN, ends, refused, run_module, sandbox};
 use crate::support::{plain_node, size};

@@ -2,9 +2,9 @@
 
 use std::sync::atomic::AtomicU64;
 
-use compute_host::digest::{Digest, HashThreads};
-use compute_host::job::Slice;
-use compute_host::sandbox::{Input, Invocation, Outcome};
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::{Digest, HashThreads};
+use compute_sandbox::{Input, Invocation, Outcome};
 
 use super::{ARGS, Everywhere, LIMITS, PRELUDE, admitted, ends, has_valid_proof, run, sandbox};
 

@@ -1,7 +1,7 @@
 //! Modules with a shape other than the ABI's, or with features that are not on the list. `gate.rs`
 //! has the simple cases.
 
-use compute_host::sandbox::{Outcome, Trap};
+use compute_sandbox::{Outcome, Trap};
 
 use super::{LIMITS, MEMORY, RUN, ends, refused, run_module};
 

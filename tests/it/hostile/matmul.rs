@@ -1,6 +1,6 @@
 //! Products of matrices: the guest's own against the host's, and sides that no product can have.
 
-use compute_host::sandbox::{Outcome, Trap};
+use compute_sandbox::{Outcome, Trap};
 
 use super::{LIMITS, PRELUDE, ends, run, run_module};
 

@@ -1,7 +1,7 @@
 //! Guests that grow memory or tables beyond their limits, and bulk operations across the end.
 
-use compute_host::limits::Limits;
-use compute_host::sandbox::{Outcome, Trap};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Outcome, Trap};
 
 use super::{LIMITS, ends, guest_file, has_valid_proof, run_module};
 

@@ -1,6 +1,6 @@
 //! Names that would control a terminal, hide in a log, or fill it.
 
-use compute_host::sandbox::{Admitted, GateLimits, GateReport};
+use compute_sandbox::{Admitted, GateLimits, GateReport};
 
 use super::{MEMORY, RUN, refusal};
 

@@ -1,7 +1,7 @@
 //! Guests that never end, exhaust the stack, or trap.
 
-use compute_host::limits::Limits;
-use compute_host::sandbox::{Input, Invocation, Outcome, Sandbox, Trap};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{Input, Invocation, Outcome, Sandbox, Trap};
 
 use super::{ARGS, LIMITS, admitted, ends, ends_within, guest_file, open};
 use crate::support::size;

@@ -1,7 +1,7 @@
 //! Guests that output too much, or commit twice.
 
-use compute_host::digest::Digest;
-use compute_host::sandbox::{Outcome, Trap};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Outcome, Trap};
 
 use super::{LIMITS, ends, run};
 

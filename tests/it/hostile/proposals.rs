@@ -1,7 +1,7 @@
 //! WebAssembly 3.0 through the gate, and at the limits of a job. `tests/lower` has the semantics.
 
-use compute_host::limits::Limits;
-use compute_host::sandbox::{
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     Admitted, EngineKind, GateLimits, GateReport, Invocation, LimitName, Outcome, Reference, Trap,
 };
 

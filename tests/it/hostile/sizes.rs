@@ -1,6 +1,6 @@
 //! For each limit of the gate, a module just above it, in as few bytes as possible.
 
-use compute_host::sandbox::{Admitted, GateLimits, GateReport, LIMITS, LimitName, Refusal, Rule};
+use compute_sandbox::{Admitted, GateLimits, GateReport, LIMITS, LimitName, Refusal, Rule};
 
 use super::{MEMORY, RUN};
 

@@ -3,8 +3,8 @@
 
 use std::time::{Duration, Instant};
 
-use compute_host::limits::Limits;
-use compute_host::sandbox::{
+use compute_sandbox::limits::Limits;
+use compute_sandbox::{
     EngineKind, Execution, Input, Invocation, Outcome, Reference, RunControl, SandboxError, Trap,
     meter,
 };

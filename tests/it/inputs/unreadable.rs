@@ -69,7 +69,7 @@ fn readable_files_in_lost_and_found_are_inputs() {
 fn a_proof_of_a_tree_with_lost_and_found_stays_valid() {
     let here = with_files("a tree/.DS_Store");
     fs::create_dir(here.path("tree/lost+found")).unwrap();
-    let mut archive = compute_host::sandbox::ArchiveWriter::new(Vec::new(), 0);
+    let mut archive = compute_sandbox::ArchiveWriter::new(Vec::new(), 0);
     archive.directory(b"lost+found").unwrap();
     archive.end().unwrap();
     here.file("tree.tar", archive.destination());

@@ -1,9 +1,9 @@
 //! `decoder_forward` in a worker, which has threads and a prefix cache, against the host's process,
 //! which has neither.
 
-use compute_host::job::Slice;
-use compute_host::sandbox::isolation::Isolation;
-use compute_host::sandbox::{Asset, Invocation, Outcome};
+use compute_jobs::job::Slice;
+use compute_sandbox::isolation::Isolation;
+use compute_sandbox::{Asset, Invocation, Outcome};
 
 use super::{Lab, run_of};
 use crate::support::{noise, plain_node};

@@ -1,7 +1,7 @@
 //! Inputs with different names share a snapshot, unless `_initialize` could have seen one.
 
-use compute_host::sandbox::WorldSettings;
-use compute_host::sandbox::isolation::Isolation;
+use compute_sandbox::WorldSettings;
+use compute_sandbox::isolation::Isolation;
 
 use super::Lab;
 use super::snapshots::{numbered_run, observe, reactor};

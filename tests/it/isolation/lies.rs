@@ -5,9 +5,9 @@ use std::io::{self, Read as _, Write as _};
 use std::os::fd::AsFd as _;
 use std::time::{Duration, Instant};
 
-use compute_host::job::Slice;
-use compute_host::sandbox::isolation::{Isolation, serve_copies};
-use compute_host::sandbox::{Invocation, RunControl, Sandbox, SandboxError, WorkerError};
+use compute_jobs::job::Slice;
+use compute_sandbox::isolation::{Isolation, serve_copies};
+use compute_sandbox::{Invocation, RunControl, Sandbox, SandboxError, WorkerError};
 
 use super::{COPY, Lab, run_of};
 use crate::support::{Workplace, noise};

@@ -5,11 +5,11 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use compute_host::digest::{Digest, HashThreads};
-use compute_host::limits::Limits;
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::mapped::{MAPPED_BYTES_MIN, map_users, read_whole};
-use compute_host::sandbox::{Asset, Input, InputError, Invocation, Program, Sandbox, SandboxError};
+use compute_sandbox::digest::{Digest, HashThreads};
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::mapped::{MAPPED_BYTES_MIN, map_users, read_whole};
+use compute_sandbox::{Asset, Input, InputError, Invocation, Program, Sandbox, SandboxError};
 use tempfile::TempDir;
 
 use super::{Lab, link_to_node, processes_of};

@@ -2,9 +2,9 @@
 
 use std::process::Command;
 
-use compute_host::job::Slice;
-use compute_host::sandbox::isolation::Isolation;
-use compute_host::sandbox::{Invocation, SandboxError};
+use compute_jobs::job::Slice;
+use compute_sandbox::isolation::Isolation;
+use compute_sandbox::{Invocation, SandboxError};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use super::{COPY, Lab, run_of};

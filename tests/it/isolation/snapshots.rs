@@ -3,11 +3,11 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Mutex, mpsc};
 
-use compute_host::digest::Digest;
-use compute_host::job::Slice;
-use compute_host::limits::{Limits, Usage};
-use compute_host::sandbox::isolation::Isolation;
-use compute_host::sandbox::{
+use compute_jobs::job::Slice;
+use compute_sandbox::digest::Digest;
+use compute_sandbox::isolation::Isolation;
+use compute_sandbox::limits::{Limits, Usage};
+use compute_sandbox::{
     Asset, Input, InputError, Invocation, Outcome, Program, RunControl, WorldSettings, WorldStart,
     to_binary,
 };
@@ -292,7 +292,7 @@ fn a_module_that_changes_its_table_has_no_snapshot() {
 #[test]
 fn a_failed_initialize_leaves_no_snapshot() {
     for (initialize, outcome) in [
-        ("unreachable", Outcome::Trap(compute_host::sandbox::Trap::Unreachable)),
+        ("unreachable", Outcome::Trap(compute_sandbox::Trap::Unreachable)),
         ("(call $proc_exit (i32.const 3))", Outcome::Failed(3)),
         ("(loop (br 0))", Outcome::OutOfGas),
     ] {

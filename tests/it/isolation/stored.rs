@@ -5,10 +5,10 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use compute_host::digest::MacKey;
-use compute_host::modules::CompiledCode;
-use compute_host::sandbox::isolation::{Isolation, WorkerPool};
-use compute_host::sandbox::{ArchiveWriter, Asset, Invocation, ROOT_TREE, Sandbox, WorldSettings};
+use compute_jobs::modules::CompiledCode;
+use compute_sandbox::digest::MacKey;
+use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::{ArchiveWriter, Asset, Invocation, ROOT_TREE, Sandbox, WorldSettings};
 
 use super::Lab;
 use super::snapshots::{numbered_run, observe, reactor};

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use compute_host::sandbox::SeedAndTime;
+use compute_sandbox::SeedAndTime;
 
 use super::snapshots::compare;
 

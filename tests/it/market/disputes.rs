@@ -1,10 +1,10 @@
 //! Disputes, and the sample of `statement check` that finds their proofs.
 
-use compute_host::digest::Digest;
-use compute_host::proof::SliceProof;
-use compute_host::sandbox::Outcome;
 use compute_market::Money;
 use compute_media::VideoProof;
+use compute_proof::SliceProof;
+use compute_sandbox::Outcome;
+use compute_sandbox::digest::Digest;
 
 use super::{at_once, charge};
 use crate::support::fixtures::{self, ECHO};
@@ -166,7 +166,7 @@ fn dispute_parts(false_parts: &[usize]) -> Ran {
     maker.file("data", "the first line\nthe second line\n");
     maker.run("run --json --workload transcode --split 16 data --out .").output();
     let path = maker.path("data.proof");
-    let mut split = compute_host::split::SplitProof::read(&path).unwrap();
+    let mut split = compute_split::SplitProof::read(&path).unwrap();
     for &index in false_parts {
         let part = &mut split.parts[index];
         let mut run = fixtures::execution(Outcome::Done, part.proof().unwrap());

@@ -1,6 +1,6 @@
 //! Models in GGUF. The tests of the workload `language` cover the format itself.
 
-use compute_host::proof::SliceProof;
+use compute_proof::SliceProof;
 use serde_json::json;
 
 use super::{ALPHABET, INNER, TEMPLATE, WIDTH, alphabet_tensors, byte_names, chat};

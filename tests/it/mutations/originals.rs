@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use compute_host::sandbox::Admitted;
+use compute_sandbox::Admitted;
 
 use super::anatomy::Anatomy;
 use crate::support::root;

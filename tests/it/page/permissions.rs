@@ -3,8 +3,8 @@
 
 use std::fmt::Write as _;
 
-use compute_host::access::Secret;
-use compute_host::job::{IMAGE, Workload};
+use compute_interface::access::Secret;
+use compute_jobs::job::{IMAGE, Workload};
 
 use super::markup::Markup;
 use super::{PARTS, UNUSED_PAGES, add_unnamed, navigation, parse, run_slice};

@@ -4,8 +4,8 @@ use std::fs::{self, Permissions};
 use std::io::Write as _;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
-use compute_host::digest::Digest;
-use compute_host::proof::SliceProof;
+use compute_proof::SliceProof;
+use compute_sandbox::digest::Digest;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 

@@ -1,9 +1,9 @@
 //! Forged proofs. The forger knows everything public: the format, the domains, the checksum.
 
-use compute_host::digest::Digest;
-use compute_host::key::{NodeKey, Signature};
-use compute_host::proof::{DecodeError, PROOF_CONTEXT, SliceProof, statement};
-use compute_host::sandbox::Outcome;
+use compute_base::key::{NodeKey, Signature};
+use compute_proof::{DecodeError, PROOF_CONTEXT, SliceProof, statement};
+use compute_sandbox::Outcome;
+use compute_sandbox::digest::Digest;
 
 use super::{proof, test_key, vector};
 

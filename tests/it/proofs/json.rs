@@ -1,7 +1,7 @@
 //! JSON form of a proof: it has the same content as the canonical bytes, in exactly one way.
 
-use compute_host::proof::{DecodeError, JSON_BYTES_MAX, SliceProof};
-use compute_host::sandbox::Outcome;
+use compute_proof::{DecodeError, JSON_BYTES_MAX, SliceProof};
+use compute_sandbox::Outcome;
 
 use super::proof;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use compute_host::proof::SliceProof;
+use compute_proof::SliceProof;
 use serde_json::json;
 
 use crate::support::{Ran, Workplace, fixtures, root, wasi};

@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::{proof, test_key};
 use crate::support::Workplace;
-use compute_host::sandbox::Outcome;
+use compute_sandbox::Outcome;
 
 /// Creates a directory with both forms of a golden proof, and a proof by its own node.
 fn place() -> (Workplace, String) {

@@ -2,8 +2,8 @@
 
 use std::io::Read as _;
 
-use compute_host::modules::ModuleKey;
-use compute_host::tasks::TaskOutput;
+use compute_jobs::modules::ModuleKey;
+use compute_tasks::slice_tasks::TaskOutput;
 
 use super::*;
 use crate::support::fixtures::COPY;

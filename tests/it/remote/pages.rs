@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use compute_host::key::NodeKey;
+use compute_base::key::NodeKey;
 use compute_market::SignedStatement;
 use serde_json::{Value, json};
 

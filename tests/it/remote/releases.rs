@@ -4,8 +4,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use compute_host::job::{AMPLE, IMAGE};
-use compute_host::proof::SliceProof;
+use compute_jobs::job::{AMPLE, IMAGE};
+use compute_proof::SliceProof;
 
 use super::relay::refusal;
 use super::{Trade, charging};

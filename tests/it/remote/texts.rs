@@ -1,7 +1,7 @@
 //! Seller and buyer keep the arguments, the environment and the script of a proof.
 
-use compute_host::digest::Digest;
-use compute_host::modules::ProofParts;
+use compute_jobs::modules::ProofParts;
+use compute_sandbox::digest::Digest;
 
 use super::Trade;
 use crate::support::Workplace;

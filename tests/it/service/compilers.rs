@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::net::TcpStream;
 
-use compute_host::sandbox::COMPILE_COMMAND;
+use compute_sandbox::COMPILE_COMMAND;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::access::{bearer, token};

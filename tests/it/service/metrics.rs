@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::process::{Command, Stdio};
 
-use compute_host::key::NodeKey;
-use compute_host::metrics::{MetricKind, TABLE};
+use compute_app::metrics::{MetricKind, TABLE};
+use compute_base::key::NodeKey;
 
 use super::access::{bearer, token};
 use crate::courier::wire;

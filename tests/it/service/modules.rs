@@ -1,6 +1,6 @@
 //! Module upload over HTTP.
 
-use compute_host::sandbox::FILE_BYTES_MAX;
+use compute_sandbox::FILE_BYTES_MAX;
 
 use crate::support::fixtures::ECHO;
 use crate::support::{TestNode, blake3};

@@ -1,6 +1,6 @@
 //! Running slices over HTTP.
 
-use compute_host::proof::SliceProof;
+use compute_proof::SliceProof;
 use data_encoding::BASE64;
 use serde_json::Value;
 

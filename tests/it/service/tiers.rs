@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Stdio;
 
-use compute_host::job::{BUILT_IN, MUX};
+use compute_jobs::job::{BUILT_IN, MUX};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 

@@ -4,13 +4,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use compute_host::digest::Digest;
-use compute_host::job::{RunRequest, Slice, Workload};
-use compute_host::limits::Limits;
-use compute_host::proof::profile_of;
-use compute_host::runner::{Capacity, WorkloadRunner};
-use compute_host::sandbox::meter::QUANTUM;
-use compute_host::sandbox::{
+use compute_jobs::job::{RunRequest, Slice, Workload};
+use compute_proof::profile_of;
+use compute_runner::{Capacity, WorkloadRunner};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::limits::Limits;
+use compute_sandbox::meter::QUANTUM;
+use compute_sandbox::{
     Claimed, ClaimedAmount, EngineKind, Invocation, Outcome, Reference, RunControl, SandboxError,
     WorldVersion,
 };

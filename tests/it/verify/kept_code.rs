@@ -4,11 +4,12 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
-use compute_host::digest::{Digest, MacKey};
-use compute_host::job::Tenant;
-use compute_host::modules::CompiledCode;
-use compute_host::sandbox::{EngineKind, Outcome};
-use compute_host::verify::{GuestModule, Matrix, NamedGuest, RunCount, Verifier};
+use compute_compare::{Matrix, RunCount};
+use compute_jobs::job::Tenant;
+use compute_jobs::modules::CompiledCode;
+use compute_rerun::{GuestModule, NamedGuest, Verifier};
+use compute_sandbox::digest::{Digest, MacKey};
+use compute_sandbox::{EngineKind, Outcome};
 
 use super::{case, metered};
 use crate::support::{Workplace, plain_node};

@@ -3,10 +3,11 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use compute_host::node::DataDir;
-use compute_host::sandbox::mapped::MAPPED_BYTES_MIN;
-use compute_host::sandbox::{EngineKind, GateLimits, Outcome};
-use compute_host::verify::{GuestError, GuestReader, Matrix, NamedGuest, RunCount, Verifier};
+use compute_app::node::DataDir;
+use compute_compare::{Matrix, RunCount};
+use compute_rerun::{GuestError, GuestReader, NamedGuest, Verifier};
+use compute_sandbox::mapped::MAPPED_BYTES_MIN;
+use compute_sandbox::{EngineKind, GateLimits, Outcome};
 use serde_json::json;
 
 use super::case;

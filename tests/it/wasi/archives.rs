@@ -8,7 +8,7 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
 
-use compute_host::sandbox::{ArchiveContent, ArchiveError, TarTree, first_misread, read_archive};
+use compute_sandbox::{ArchiveContent, ArchiveError, TarTree, first_misread, read_archive};
 
 use crate::support::wasi::cat;
 use crate::support::{TestNode, Workplace, noise, require};

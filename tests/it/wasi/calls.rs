@@ -1,6 +1,6 @@
 //! Calls for arguments, environment, clocks, random bytes and waiting, and ends of a run.
 
-use compute_host::sandbox::{Outcome, Trap, WorldSettings};
+use compute_sandbox::{Outcome, Trap, WorldSettings};
 
 use super::{BAD_FILE, CallList, INVALID, NO_SYSTEM_CALL, NOT_SOCKET, RESULT, TEXT, run};
 

@@ -1,12 +1,12 @@
 //! Files that a guest changes: `run` names those that it loses, and an observed rerun lists all.
 
-use compute_host::digest::Digest;
-use compute_host::job::RunSettings;
-use compute_host::sandbox::{Asset, EngineKind, ROOT_TREE, WorldSettings, meter};
+use compute_jobs::job::RunSettings;
 use compute_rerun::FileChange::{Directory, Link, Removed, Written};
 use compute_rerun::{
     Detail, EngineJob, EngineResult, GuestModule, JobInputs, RunObservation, SliceSource, Verifier,
 };
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{Asset, EngineKind, ROOT_TREE, WorldSettings, meter};
 
 use super::trees::archive;
 use super::{CREATE, CallList, RESULT, ROOT, SECOND, WRITE};

@@ -3,7 +3,7 @@
 
 use std::process::Command;
 
-use compute_host::sandbox::{Outcome, WorldSettings, to_binary};
+use compute_sandbox::{Outcome, WorldSettings, to_binary};
 
 use super::run;
 use crate::support::{Ran, Workplace, require, root};

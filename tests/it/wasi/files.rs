@@ -4,7 +4,7 @@ use super::{
     BAD_FILE, BUFFER, CREATE, CallList, FILE_TOO_BIG, INVALID, NO_SPACE, NOT_SUPPORTED, READ,
     READ_ONLY, READ_WRITE, RESULT, SECOND, TEXT, TOO_MANY_FILES, WRITE, run,
 };
-use compute_host::sandbox::{Outcome, OutputSource, WorldSettings};
+use compute_sandbox::{Outcome, OutputSource, WorldSettings};
 
 #[test]
 fn standard_input_is_the_slice() {

@@ -1,8 +1,8 @@
 //! Everything that a program can observe in its world: results, error numbers, output and gas. The
 //! golden file lists calls, each with its results, and explains the form of its lines.
 
-use compute_host::digest::Digest;
-use compute_host::sandbox::{ArchiveWriter, Asset, ROOT_TREE, WorldSettings, WorldVersion};
+use compute_sandbox::digest::Digest;
+use compute_sandbox::{ArchiveWriter, Asset, ROOT_TREE, WorldSettings, WorldVersion};
 
 use super::{CallList, run_with};
 use crate::support::root;

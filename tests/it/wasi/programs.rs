@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
-use compute_host::sandbox::ArchiveWriter;
+use compute_sandbox::ArchiveWriter;
 
 use super::{CREATE, CallList, READ, ROOT, SECOND, WRITE};
 use crate::support::{TestNode, Workplace, root};

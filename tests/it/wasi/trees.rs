@@ -1,6 +1,6 @@
 //! Trees of files: the one that a program begins with, and the one that is its output.
 
-use compute_host::sandbox::{
+use compute_sandbox::{
     ArchiveContent, ArchiveError, ArchiveWriter, Asset, Execution, Outcome, OutputSource,
     ROOT_TREE, WorldSettings, read_archive,
 };

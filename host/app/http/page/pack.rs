@@ -20,7 +20,7 @@ use utoipa::IntoParams;
 
 use super::runs::{PackRequest, RunPack, RunScope};
 use crate::http::AppState;
-use crate::verify::{OmittedKind, OmittedPart};
+use compute_jobs::export::{OmittedKind, OmittedPart};
 
 /// Most files of a form: the assets, the input, the output and the module.
 const FILES_MAX: usize = ASSETS_MAX + 3;
