@@ -102,7 +102,7 @@ fn lateness(rounds: usize) {
                     let ended = reference
                         .run(Invocation { control, ..Invocation::new(Box::new(Long), limits) });
                     let late = deadline.elapsed().as_secs_f64() * 1000.0;
-                    assert!(matches!(ended, Err(SandboxError::Deadline)), "{ended:?}");
+                    assert!(matches!(ended, Err(SandboxError::Deadline { .. })), "{ended:?}");
                     late
                 })
                 .collect();

@@ -221,7 +221,7 @@ impl Readings {
             slice: Slice::from_bytes(vec![7; 1 << 20]),
             long_slice: Slice::from_file(file, LONG_BYTES as u64).unwrap(),
             _folder: folder,
-            tree: Asset::new(std::mem::take(tree.destination())),
+            tree: Asset::new(std::mem::take(tree.destination())).named(ROOT_TREE),
         }
     }
 
@@ -230,16 +230,13 @@ impl Readings {
         let text: &[u8] = if setup == "short-texts" { b"x\0" } else { b"x" };
         let slice = if setup == "long-slice" { &self.long_slice } else { &self.slice };
         let texts = |bytes: usize| text.repeat(bytes / text.len());
-        let settings = WorldSettings {
-            environment: texts(ENVIRONMENT_BYTES),
-            asset_names: vec!["turns".to_owned(), ROOT_TREE.to_owned()],
-            ..WorldSettings::default()
-        };
+        let settings =
+            WorldSettings { environment: texts(ENVIRONMENT_BYTES), ..WorldSettings::default() };
         let reading = || {
             let input = slice.open(&self.threads, &AtomicU64::new(0)).unwrap();
             let work = Invocation {
                 args: texts(ARGS_BYTES).into(),
-                assets: [Asset::new(vec![0; iterations]), self.tree.clone()].into(),
+                assets: [Asset::new(vec![0; iterations]).named("turns"), self.tree.clone()].into(),
                 world: WorldStart { settings: Arc::new(settings.clone()), ..WorldStart::default() },
                 ..Invocation::new(Box::new(input), Limits { gas: 1 << 40, ..Limits::DEFAULT })
             };

@@ -12,14 +12,13 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::python_data::{ARGUMENT, NAME, VERSIONS, Version};
-use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::if_exists;
 use compute_jobs::job::{Asset, MappedTrees};
 use compute_jobs::modules::ModuleName;
 use compute_proof::Job;
-use compute_runner::batch::{AssetSource, StoredAssets};
+use compute_runner::batch::{BatchAsset, StoredAssets};
 use compute_sandbox::ROOT_TREE;
 
 /// Longest record: more than a command line can have.
@@ -218,8 +217,8 @@ impl Runtimes {
     }
 
     /// Returns the root tree as an asset of a batch.
-    pub fn root_source(&self, runtime: &StoredRuntime) -> (String, AssetSource) {
-        (ROOT_TREE.to_owned(), AssetSource::File(Binary::of_path(self.tree_path(&runtime.root))))
+    pub fn root_source(&self, runtime: &StoredRuntime) -> BatchAsset {
+        BatchAsset::of_file(ROOT_TREE, self.tree_path(&runtime.root))
     }
 
     pub fn root_of(&self, runtime: &StoredRuntime) -> anyhow::Result<Asset> {

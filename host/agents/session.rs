@@ -26,8 +26,8 @@ use compute_base::time::system_clock;
 use compute_interface::client::NodeClient;
 use compute_jobs::job::{LimitsChoice, PolicyChoice};
 use compute_proof::SliceProof;
-use compute_remote::{BatchClient, of_module, run_one};
-use compute_runner::batch::{BatchFile, BatchRequest, Failure};
+use compute_remote::{BatchClient, run_one};
+use compute_runner::batch::{BatchFile, BatchJob, BatchRequest, Failure, GuestSource};
 use compute_runner::{RunAnswer, RunError, RunResult};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Outcome, OutputSource, WorldSettings};
@@ -152,20 +152,20 @@ impl PythonSession {
         let mut step =
             blocking(move || PreparedStep::new(session, &stored, runtime, limits, call)).await??;
         let runtime = &step.chosen.runtime;
-        let request = BatchRequest {
+        let job = BatchJob {
             args: Binary(runtime.step_args()),
             assets: vec![runtimes.root_source(runtime)],
             limits: limits.choice,
             output_bytes: limits.output_bytes,
             world: WorldSettings { output: OutputSource::Tree, ..WorldSettings::default() },
-            ..of_module(runtime.module, "the runtime")
+            ..BatchJob::new(GuestSource::Stored(runtime.module), "the runtime")
         };
-        let mut answer = step.run(client, request.clone()).await?;
+        let mut answer = step.run(client, job.clone()).await?;
         // Only a proof tells the limit of a remote. The state must not cost the step its files.
         let output_bytes = answer.result.proof.job().limits.output_bytes;
         if answer.result.outcome == Outcome::OutputLimit && output_bytes < step.head.output_bytes {
             step.head.output_bytes = output_bytes;
-            answer = step.run(client, request).await?;
+            answer = step.run(client, job).await?;
         }
         let result = answer.result.clone();
         let report = blocking(move || step.finish(&result)).await??;
@@ -212,10 +212,10 @@ pub async fn warm_up(
 pub async fn run_on(
     client: &ToolClient,
     tool: &str,
-    request: BatchRequest,
+    job: BatchJob,
     slice: &Path,
 ) -> anyhow::Result<RunAnswer> {
-    run_file(client, request, BatchFile::new(tool.into(), Some(std::path::absolute(slice)?))).await
+    run_file(client, job, BatchFile::new(tool.into(), Some(std::path::absolute(slice)?))).await
 }
 
 /// Returns whether a job has failed because the node could not open its slice.
@@ -227,14 +227,14 @@ fn is_of_slice(error: &anyhow::Error) -> bool {
 
 async fn run_file(
     ToolClient { client, policy }: &ToolClient,
-    request: BatchRequest,
+    job: BatchJob,
     file: BatchFile,
 ) -> anyhow::Result<RunAnswer> {
     if let BatchClient::Remote(seller) = client {
         seller.resume()?;
     }
-    let request = policy.iter().fold(request, BatchRequest::with_policy);
-    run_one(client, BatchRequest { files: vec![file], ..request }).await
+    let request = BatchRequest::new(job, vec![file]);
+    run_one(client, policy.iter().fold(request, BatchRequest::with_policy)).await
 }
 
 impl SessionState {
@@ -316,7 +316,7 @@ impl PreparedStep {
     }
 
     /// Runs the job on the journal's files, or else on a copy of them.
-    async fn run(&self, client: &ToolClient, request: BatchRequest) -> anyhow::Result<RunAnswer> {
+    async fn run(&self, client: &ToolClient, job: BatchJob) -> anyhow::Result<RunAnswer> {
         let is_remote = matches!(client.client, BatchClient::Remote(_));
         if !is_remote && let Some(slice) = self.slice(Journal::list_slice).await? {
             // The parts replace the copy, which is not read.
@@ -324,14 +324,14 @@ impl PreparedStep {
                 parts: slice.parts.clone(),
                 ..BatchFile::new(RUN_PYTHON.into(), Some("/".into()))
             };
-            match run_file(client, request.clone(), file).await {
+            match run_file(client, job.clone(), file).await {
                 // If a part is damaged, the copy fails too, and names the file and the remedy.
                 Err(error) if is_of_slice(&error) => {}
                 answer => return answer.context(UNCHANGED),
             }
         }
         let slice = self.slice(Journal::copy_slice).await?;
-        run_on(client, RUN_PYTHON, request, slice.path()).await.context(UNCHANGED)
+        run_on(client, RUN_PYTHON, job, slice.path()).await.context(UNCHANGED)
     }
 
     async fn slice<T: Send + 'static>(

@@ -90,7 +90,6 @@ pub struct AppState {
     started: Instant,
 }
 
-#[doc(hidden)]
 pub type InviteCustomer = dyn Fn(&str) -> anyhow::Result<String> + Send + Sync;
 
 impl AppState {

@@ -45,7 +45,6 @@ pub struct Listeners {
 }
 
 /// The listener that has only the routes of carriers, and a limit on connections of its own.
-#[doc(hidden)]
 pub struct CourierListener {
     pub network: Vec<TcpListener>,
     pub config: ListenerConfig,

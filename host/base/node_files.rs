@@ -140,7 +140,6 @@ impl NodeFiles {
     }
 
     /// Returns whether the file at `path` belongs to a node.
-    #[doc(hidden)]
     pub fn has(&self, path: &Path) -> bool {
         self.check_path(path).is_err_and(|error| is_refused(&error))
     }

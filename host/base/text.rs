@@ -12,7 +12,6 @@ pub use compute_proof::explained;
 pub use compute_proof::shown::printable;
 
 /// Quotes a word for a shell, so that it cannot control a terminal either.
-#[doc(hidden)]
 pub fn shell_word(word: impl AsRef<OsStr>) -> String {
     let word = word.as_ref();
     if let Some(text) = word.to_str()
@@ -25,13 +24,11 @@ pub fn shell_word(word: impl AsRef<OsStr>) -> String {
 }
 
 /// Joins words to a command line for a shell.
-#[doc(hidden)]
 pub fn shell_line(words: impl IntoIterator<Item: AsRef<OsStr>>) -> String {
     Vec::from_iter(words.into_iter().map(shell_word)).join(" ")
 }
 
 /// Returns the one of `words` that a user has most likely meant by `typed`, if any is near.
-#[doc(hidden)]
 pub fn nearest_word<'a>(typed: &str, words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     /// A word may have one typo for this many letters.
     const LETTERS_PER_TYPO: usize = 3;
@@ -40,7 +37,6 @@ pub fn nearest_word<'a>(typed: &str, words: impl Iterator<Item = &'a str>) -> Op
 }
 
 /// Lists the first of `total` items, and counts the others: `a, b and 3 more`.
-#[doc(hidden)]
 pub fn short_list(first: impl IntoIterator<Item: Display>, total: usize) -> String {
     let first: Vec<String> = first.into_iter().map(|item| item.to_string()).collect();
     match total.saturating_sub(first.len()) {

@@ -46,7 +46,7 @@ use crate::limits::Limits;
 use crate::modules::Modules;
 use crate::proof::{Blob, SliceProof, profile};
 use crate::runner::StoredResults;
-use crate::sandbox::WorldSettings;
+use crate::sandbox::EncodedWorld;
 
 /// Longest wait until a member accepts a batch.
 const ACCEPT_WAIT: Duration = Duration::from_secs(5);
@@ -386,10 +386,10 @@ impl Coordinator {
             args: first.contents.job.args,
             environment: first.contents.job.world.environment,
             assets: first.contents.job.assets.clone(),
-            world: WorldSettings {
+            world: EncodedWorld {
                 environment: Vec::new(),
                 input_name: String::new(),
-                ..(*settings.world).clone()
+                ..settings.encoded_world()
             },
             unpinned: options.unpinned,
             limits: Limits {

@@ -39,7 +39,7 @@ use crate::modules::{ContentFiles, ModulesError};
 use crate::proof::{BATCH_MAX, profile};
 use crate::runner::{RunError, RunProgress, WorkloadRunner};
 use crate::sandbox::mapped::read_whole;
-use crate::sandbox::{SandboxError, WorldSettings};
+use crate::sandbox::{EncodedWorld, SandboxError};
 
 /// Interval at which a member says that it is there. Without work, it says so in every third one.
 const HEARTBEAT_EVERY: Duration = Duration::from_secs(2);
@@ -305,14 +305,16 @@ impl Member {
         for asset in &head.assets {
             assets.push(self.content(from, *asset, KeptIn::Disk(&tenant)).await?);
         }
+        let mut named = Vec::from_iter(assets.iter().map(|held| held.asset.clone()));
+        let world = EncodedWorld { environment, ..head.world.clone() }.decode(&mut named);
         let settings = RunSettings {
             args: self.setting(from, head.args).await?.into(),
-            assets: assets.iter().map(|held| held.asset.clone()).collect(),
+            assets: named,
             limits: Limits {
                 log_bytes: head.log_bytes.unwrap_or(head.limits.log_bytes),
                 ..head.limits
             },
-            world: Arc::new(WorldSettings { environment, ..head.world.clone() }),
+            world: world.into(),
         };
         let spec = JobSpec { workload, settings };
         let timeout = head.timeout_ms.map(Duration::from_millis);
@@ -367,7 +369,8 @@ impl Member {
         let request = async {
             let fetched = self.contents.slice(from, slice.input).await?;
             let mut job = shared.spec.clone();
-            Arc::make_mut(&mut job.settings.world).input_name = slice.input_name.clone();
+            let world = Arc::make_mut(&mut job.settings.world);
+            world.input = world.input.renamed(&slice.input_name);
             let reuse = if slice.is_run_again { Reuse::Never } else { Reuse::Allowed };
             let id = Some(slice.id.parse()?);
             let options = RunOptions { id, reuse, ..shared.options.clone() };
@@ -388,7 +391,7 @@ impl Member {
         drop(file);
         match reply {
             Ok(reply) => Ended::Ran(reply.result),
-            Err(RunError::Sandbox(SandboxError::Deadline)) => Ended::Not(SliceEnd::Deadline),
+            Err(RunError::Sandbox(SandboxError::Deadline { .. })) => Ended::Not(SliceEnd::Deadline),
             Err(error) => Ended::failed(error.code(), &error),
         }
     }

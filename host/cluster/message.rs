@@ -24,7 +24,7 @@ use crate::job::OwnerName;
 use crate::key::PublicKey;
 use crate::limits::Limits;
 use crate::proof::Blob;
-use crate::sandbox::{SeedAndTime, WorldSettings};
+use crate::sandbox::{EncodedWorld, SeedAndTime};
 
 /// Asks all members for a [`Heartbeat`].
 pub const DISCOVER: &str = "cluster.who";
@@ -161,7 +161,7 @@ pub struct BatchHead {
     pub environment: Digest,
     pub assets: Vec<Digest>,
     /// The settings of the world, without the environment and the name of the input.
-    pub world: WorldSettings,
+    pub world: EncodedWorld,
     /// The settings of `world` that differ from batch to batch, for the member's snapshots.
     #[serde(default)]
     pub unpinned: SeedAndTime,

@@ -27,7 +27,7 @@ use compute_files::output_directory::make_output_directory;
 use compute_interface::terminal::is_broken_pipe;
 use compute_remote::{BatchClient, Session, with_silent_client};
 use compute_runner::batch::Failure;
-use compute_runner::{RunAnswer, RunResult, remarks_in};
+use compute_runner::{CacheSource, RunAnswer, RunResult, remarks_in};
 use compute_sandbox::{Outcome, SandboxError};
 use compute_write_back::PlanRecords;
 
@@ -45,7 +45,7 @@ pub fn exec(args: &ExecArgs, session: &Session) -> u8 {
         }
         print_error("error", &format_args!("{error:#}"));
         let failure = error.downcast_ref::<Failure>();
-        let is_timeout = failure.is_some_and(|it| it.code == SandboxError::Deadline.code());
+        let is_timeout = failure.is_some_and(|it| it.code == SandboxError::DEADLINE.code());
         if is_timeout { LIMIT } else { EXEC_ERROR }
     })
 }
@@ -69,7 +69,7 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     };
     if let Some(preview) = &preview {
         preview.check_files(&job.project)?;
-        preview.pin(&mut job.request);
+        preview.pin(&mut job.request.job);
     }
     interrupts::watch()?;
     let mut delay = None;
@@ -138,17 +138,33 @@ async fn run_guest(
     session: &Session,
 ) -> anyhow::Result<RunAnswer> {
     let mut printer = StreamPrinter::new(args.diff);
-    let answer = printer.follow(client, job.request.clone()).await?;
-    if !answer.result.proof.asks_for_input() {
-        return Ok(answer);
+    let mut answer = printer.follow(client, job.request.clone()).await?;
+    if answer.result.proof.asks_for_input() {
+        read_input(job, session).await?;
+        answer = printer.follow(client, job.request.clone()).await?;
     }
+    // Only a pinned job can have a result of 0.7.0, whose log has no remark on lost contents.
+    let may_be_old = job.is_pinned && answer.source != CacheSource::Run;
+    if args.write && may_be_old && displaces_content(&answer.result, job)? {
+        job.request.options.no_cache = true;
+        answer = printer.follow(client, job.request.clone()).await?;
+    }
+    Ok(answer)
+}
+
+fn displaces_content(result: &RunResult, job: &ProcessJob) -> anyhow::Result<bool> {
+    let archive = ChangesArchive::of(result)?;
+    Ok(archive.changes(&job.project)?.iter().any(|it| it.before.is_some() && it.differs()))
+}
+
+async fn read_input(job: &mut ProcessJob, session: &Session) -> anyhow::Result<()> {
     let bytes_max = session.node.config()?.slice_bytes_max;
     let mut spool: Spool = std::mem::take(&mut job.spool);
     let read = move || (spool.copy_of(Path::new("-"), bytes_max), spool);
     let copy;
     (copy, job.spool) = tokio::task::spawn_blocking(read).await?;
     job.set_input(copy?.context("standard input has no copy")?);
-    printer.follow(client, job.request.clone()).await
+    Ok(())
 }
 
 /// Returns the exit code for a result, and tells what the node knows about a failure.

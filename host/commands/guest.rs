@@ -9,16 +9,14 @@ use super::print_error;
 use compute_agents::known::KnownProgram;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_base::node_files::{NodeFiles, read_up_to};
+use compute_base::node_files::read_up_to;
 use compute_base::text::{nearest_word, shell_line};
-use compute_files::Spool;
-use compute_files::job_inputs::JobInputArgs;
 use compute_jobs::job::{BUILT_IN, BuiltInModule, built_in_named};
 use compute_jobs::modules::{ModuleKey, ModuleName, StoredError, StoredModules};
 use compute_remote::modules::{ShowModule, download};
-use compute_remote::{LocalName, Session, SliceConfig};
-use compute_rerun::{GuestError, GuestReader, JobInputs, SliceSource, Verifier};
-use compute_runner::batch::{BatchRequest, GuestSource};
+use compute_remote::{LocalName, Session};
+use compute_rerun::{GuestError, GuestReader, Verifier};
+use compute_runner::batch::{BatchJob, GuestSource};
 use compute_sandbox::library::{OtherFunction, linked_function};
 use compute_sandbox::{
     ComponentSummary, GateReport, LimitName, MeterFor, MeteredModule, ModuleFormat, PrepareError,
@@ -100,26 +98,26 @@ fn local_name(name: ModuleName, found: &NamedModule) -> Option<LocalName> {
     }
 }
 
-/// Turns a text or a component in a request into its module, so that many runs need that only once.
-pub fn link(request: &mut BatchRequest, session: &Session) -> anyhow::Result<()> {
-    if let GuestSource::Module(Binary(bytes)) = &mut request.guest
+/// Turns a text or a component in a job into its module, so that many runs need that only once.
+pub fn link(job: &mut BatchJob, session: &Session) -> anyhow::Result<()> {
+    if let GuestSource::Module(Binary(bytes)) = &mut job.guest
         && format_of(bytes) != Ok(ModuleFormat::Binary)
     {
         let linked = reader(session)?.compiler().to_binary(&session.node.config()?.gate, bytes);
-        *bytes = linked.map_err(|error| unusable(request.guest_name.as_ref(), error.into()))?;
+        *bytes = linked.map_err(|error| unusable(job.guest_name.as_ref(), error.into()))?;
     }
     Ok(())
 }
 
-/// Refuses a [linked](link) guest that would run another function than the request names: by
+/// Refuses a [linked](link) guest that would run another function than the job names: by
 /// `invoked`, or else by its first argument.
 pub fn check_function(
-    request: &BatchRequest,
+    job: &BatchJob,
     invoked: Option<&str>,
     session: &Session,
 ) -> anyhow::Result<()> {
-    let name = &request.guest_name;
-    let own = match (&request.guest, invoked) {
+    let name = &job.guest_name;
+    let own = match (&job.guest, invoked) {
         (GuestSource::Module(wasm), Some(function)) => {
             return check_has_functions(&wasm.0, name, function);
         }
@@ -128,12 +126,12 @@ pub fn check_function(
         }
         (GuestSource::Module(wasm), None) => linked_function(&wasm.0).map(str::to_owned),
         // A remote checks a module that is not stored here.
-        (GuestSource::Stored(digest), None) if !request.args.0.is_empty() => {
+        (GuestSource::Stored(digest), None) if !job.args.0.is_empty() => {
             session.node.modules()?.linked_function(digest)?
         }
         _ => None,
     };
-    let checked = OtherFunction::check(&own.unwrap_or_default(), &request.args.0);
+    let checked = OtherFunction::check(&own.unwrap_or_default(), &job.args.0);
     checked.with_context(|| format!("cannot run `{name}`"))
 }
 
@@ -300,23 +298,4 @@ pub fn default_name(file_name: &str) -> Result<ModuleName, String> {
 /// Reads a module in any format.
 pub fn read(file: &Path) -> anyhow::Result<Vec<u8>> {
     read_up_to(file, READ_BYTES_MAX).with_context(|| format!("cannot read `{}`", file.display()))
-}
-
-/// Builds the inputs of a job: the slice in `file` with its arguments. Data from a pipe is copied
-/// into `spool`.
-pub fn job_inputs(
-    args: &JobInputArgs,
-    file: &Path,
-    config: &SliceConfig,
-    spool: &mut Spool,
-) -> anyhow::Result<JobInputs> {
-    let settings = args.settings(config.limits)?;
-    let copy = spool.copy_of(file, config.slice_bytes_max)?;
-    let allowed = if copy.is_some() { Ok(()) } else { NodeFiles::default().check_path(file) };
-    let file = std::path::absolute(copy.as_deref().unwrap_or(file))
-        .with_context(|| format!("cannot find `{}`", file.display()))?;
-    std::fs::metadata(&file)
-        .and(allowed)
-        .with_context(|| format!("cannot open slice `{}`", file.display()))?;
-    Ok(JobInputs { slice: SliceSource::File(file), settings, timeout_ms: args.limits.timeout_ms })
 }

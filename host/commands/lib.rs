@@ -16,6 +16,7 @@ mod place;
 mod pins;
 mod handler;
 mod runtime;
+mod step;
 mod module;
 /// `node mcp`, and the lock of the node that it starts.
 pub mod mcp;
@@ -24,7 +25,6 @@ mod verdict;
 mod proof_args;
 mod proof;
 mod runs;
-mod step;
 mod result_files;
 mod run;
 mod exec;

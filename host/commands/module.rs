@@ -201,10 +201,9 @@ fn profile(
     json: bool,
     session: &Session,
 ) -> anyhow::Result<ExitStatus> {
-    let config = session.node.config()?;
     let guest = guest::meter(&guest::reader(session)?, MeterFor::Profiles, module)?;
     let mut spool = Spool::default();
-    let inputs = guest::job_inputs(inputs, file, &config, &mut spool)?;
+    let inputs = crate::step::job_inputs(inputs, file, session, &mut spool)?;
     let profiled = while_showing("running", || {
         compute_rerun::profile(&guest::verifier(session), &guest, &inputs)
     });

@@ -17,6 +17,24 @@ pub enum ProgramLanguage {
     JavaScript,
 }
 
+/// A script, or a value of `--module`.
+pub struct NamedProgram {
+    pub language: ProgramLanguage,
+    pub path: PathBuf,
+}
+
+impl NamedProgram {
+    /// Returns the program of an option that takes both. Whatever is no script is a module.
+    pub fn of(path: &Path) -> Self {
+        let language = ProgramLanguage::of(path).unwrap_or(ProgramLanguage::WebAssembly);
+        Self { language, path: path.to_owned() }
+    }
+
+    pub fn is_script(&self) -> bool {
+        self.language != ProgramLanguage::WebAssembly
+    }
+}
+
 impl ProgramLanguage {
     /// Recognises a program by its extension, or else by its first bytes. Reads no pipe.
     pub fn of(path: &Path) -> Option<Self> {

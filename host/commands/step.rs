@@ -1,18 +1,31 @@
-//! `JobStep`: the program of a job with its inputs, and the choice of a Python for a script.
+//! `JobStep`: a program with its inputs, from which `run`, `exec` and `compare` build their job.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context as _;
+
 use crate::driver::DriverArgs;
+use crate::program::{NamedProgram, ProgramLanguage, as_module};
+use crate::runtime::limits as runtime_limits;
 use compute_agents::known::{KnownProgram, PYTHON, QUICKJS};
 use compute_agents::{Runtimes, StoredRuntime, python_data};
+use compute_base::binary::Binary;
+use compute_base::digest::Digest;
+use compute_base::node_files::NodeFiles;
+use compute_files::Spool;
 use compute_files::assets::read_asset;
 use compute_files::job_inputs::JobInputArgs;
+use compute_jobs::job::{Allowance, Asset, JobSpec, RunSettings, Workload, built_in};
 use compute_jobs::modules::ModuleName;
 use compute_remote::Session;
+use compute_rerun::{JobInputs, SliceSource};
 use compute_runner::RunResult;
-use compute_sandbox::OutputSource;
+use compute_runner::batch::{BatchJob, GuestSource};
+use compute_sandbox::limits::Limits;
+use compute_sandbox::process::PROCESS_ASSETS;
+use compute_sandbox::{OutputSource, WorldSettings};
 
 #[derive(Clone)]
 pub struct JobStep {
@@ -29,9 +42,53 @@ impl JobStep {
         Self { module, driver: DriverArgs::default(), inputs, script: None, runtime: None }
     }
 
+    /// Returns the step of a module or a script. For Python, `runtime` is the user's choice, and
+    /// `output` applies unless the user has chosen one.
+    pub fn of_program(
+        program: &NamedProgram,
+        inputs: JobInputArgs,
+        runtime: Option<&ModuleName>,
+        output: OutputSource,
+        session: &Session,
+    ) -> anyhow::Result<Self> {
+        let path = &program.path;
+        Ok(match program.language {
+            ProgramLanguage::WebAssembly => Self::of_module(Some(path.into()), inputs),
+            ProgramLanguage::JavaScript => Self::of_script(QUICKJS, path, inputs),
+            ProgramLanguage::Python => match runtime_for(path, &inputs, runtime, session)? {
+                Some(runtime) => Self::of_runtime(runtime, path, inputs, output),
+                None => Self::of_script(PYTHON, path, inputs),
+            },
+        })
+    }
+
+    /// Returns the step of a process. If its directories have the script at `seen_at`, that finds
+    /// the modules beside it.
+    pub fn of_process(
+        program: &Path,
+        seen_at: Option<PathBuf>,
+        mut inputs: JobInputArgs,
+        session: &Session,
+    ) -> Self {
+        let module: PathBuf = match ProgramLanguage::of(program) {
+            Some(ProgramLanguage::WebAssembly) | None => as_module(program.to_owned(), session),
+            Some(language) => {
+                let interpreter =
+                    if language == ProgramLanguage::Python { PYTHON } else { QUICKJS };
+                let script = seen_at
+                    .unwrap_or_else(|| Path::new(PROCESS_ASSETS).join(inputs.add_file(program)));
+                inputs.prepend_script(&Path::new("/").join(script), options_of(interpreter));
+                interpreter.into()
+            }
+        };
+        // As under wasmtime, the first argument is the name of the module's file.
+        inputs.prepend_arg(module.file_name().unwrap_or_default());
+        Self::of_module(Some(module.into()), inputs)
+    }
+
     /// Turns a script into an asset of its interpreter.
     pub fn of_script(interpreter: &str, script: &Path, mut inputs: JobInputArgs) -> Self {
-        inputs.add_script(script, if interpreter == QUICKJS { &["--std"] } else { &[] });
+        inputs.add_script(script, options_of(interpreter));
         Self {
             script: Some(script.to_owned()),
             ..Self::of_module(Some(interpreter.into()), inputs)
@@ -39,7 +96,7 @@ impl JobStep {
     }
 
     /// Does the same for a runtime. `output` applies unless the user has chosen one.
-    pub fn of_runtime(
+    fn of_runtime(
         runtime: StoredRuntime,
         script: &Path,
         mut inputs: JobInputArgs,
@@ -54,6 +111,33 @@ impl JobStep {
             runtime: Some(runtime),
             ..Self::of_module(module, inputs)
         }
+    }
+
+    /// Returns the job that `guest` runs for this step. Packs the root tree.
+    pub fn job(
+        &self,
+        guest: GuestSource,
+        name: &str,
+        session: &Session,
+    ) -> anyhow::Result<BatchJob> {
+        let inputs = &self.inputs;
+        let mut job = BatchJob {
+            args: Binary(inputs.joined()),
+            assets: compute_remote::assets(inputs.assets(), inputs.tree_filter.as_ref())?,
+            limits: inputs.limits,
+            world: inputs.world.or(WorldSettings::default()),
+            ..BatchJob::new(guest, name)
+        };
+        if let Some(runtime) = &self.runtime {
+            job.assets.push(Runtimes::in_state(&session.state).root_source(runtime));
+            job.limits = runtime_limits(job.limits, session)?;
+        }
+        Ok(job)
+    }
+
+    /// Returns the paths of the assets and of the module.
+    pub fn files(&self) -> impl Iterator<Item = &Path> {
+        self.inputs.assets().map(|(_, path)| path).chain(self.module.as_ref().map(Path::new))
     }
 
     /// Returns the same step with another source of its output.
@@ -83,8 +167,61 @@ impl JobStep {
     }
 }
 
+/// Reads the assets of a job for runs of `module` that nobody signs. Returns the settings that the
+/// node would give it, and the timeout.
+pub fn read_job(
+    job: &BatchJob,
+    module: Digest,
+    session: &Session,
+) -> anyhow::Result<(RunSettings, u64)> {
+    let config = session.node.config()?;
+    let Allowance { limits, timeout_ms } = job.limits.or(match built_in(&module) {
+        Some(_) => config.of_built_in,
+        None => Allowance { limits: config.limits, timeout_ms: config.timeout_ms },
+    });
+    let settings = read_settings(job, limits, session)?;
+    settings.check()?;
+    Ok((JobSpec { workload: Workload::Stored(module), settings }.completed().settings, timeout_ms))
+}
+
+/// Builds the inputs of a job: the slice in `file` with its arguments. Data from a pipe is copied
+/// into `spool`.
+pub fn job_inputs(
+    args: &JobInputArgs,
+    file: &Path,
+    session: &Session,
+    spool: &mut Spool,
+) -> anyhow::Result<JobInputs> {
+    let config = session.node.config()?;
+    let job = JobStep::of_module(None, args.clone()).job(GuestSource::FromFileName, "", session)?;
+    let settings = read_settings(&job, args.limits.limits_or(config.limits), session)?;
+    let copy = spool.copy_of(file, config.slice_bytes_max)?;
+    let allowed = if copy.is_some() { Ok(()) } else { NodeFiles::default().check_path(file) };
+    let file = std::path::absolute(copy.as_deref().unwrap_or(file))
+        .with_context(|| format!("cannot find `{}`", file.display()))?;
+    std::fs::metadata(&file)
+        .and(allowed)
+        .with_context(|| format!("cannot open slice `{}`", file.display()))?;
+    Ok(JobInputs { slice: SliceSource::File(file), settings, timeout_ms: args.limits.timeout_ms })
+}
+
+fn read_settings(job: &BatchJob, limits: Limits, session: &Session) -> anyhow::Result<RunSettings> {
+    let assets = read_assets(job, &Runtimes::in_state(&session.state))?;
+    Ok(RunSettings { args: job.args.0[..].into(), assets, limits, world: job.world.clone().into() })
+}
+
+pub fn read_assets(job: &BatchJob, runtimes: &Runtimes) -> anyhow::Result<Vec<Asset>> {
+    let nodes = NodeFiles::default();
+    job.assets.iter().map(|asset| Ok(asset.clone().read(runtimes, &nodes)?)).collect()
+}
+
+/// Returns the options that precede a script.
+fn options_of(interpreter: &str) -> &'static [&'static str] {
+    if interpreter == QUICKJS { &["--std"] } else { &[] }
+}
+
 /// Returns the runtime `named`, or else the one that suits a script; `None` for plain Python.
-pub fn runtime_for(
+fn runtime_for(
     script: &Path,
     inputs: &JobInputArgs,
     named: Option<&ModuleName>,

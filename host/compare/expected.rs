@@ -13,9 +13,7 @@ use compute_proof::{JSON_BYTES_MAX, Job, SliceProof};
 use compute_rerun::{ChangedFile, FileChange};
 use compute_sandbox::digest::Digest;
 use compute_sandbox::limits::Limits;
-use compute_sandbox::{
-    ArchiveContent, Outcome, OutputSource, SCRIPT_ASSET, read_archive, remark_on,
-};
+use compute_sandbox::{ArchiveContent, Asset, Outcome, OutputSource, read_archive, remark_on};
 
 use crate::guest::{ComparedInput, DEFAULT_SEED};
 use crate::result::{GuestResult, KnownFiles, PRINTED, ResultHash, WorldUse, written};
@@ -229,8 +227,7 @@ fn add_claim(result: &mut GuestResult, proof: &SliceProof) -> anyhow::Result<()>
 fn add_job(result: &mut GuestResult, proven: &Job, given: &RunSettings) -> anyhow::Result<()> {
     let world = &proven.world;
     // A runtime has standard output in its tree, if the script has printed anything.
-    let has_runtime = |names: &[String]| names.iter().any(|name| name == SCRIPT_ASSET);
-    if has_runtime(&world.asset_names) {
+    if world.has_script() {
         result.output.get_or_insert_with(|| written(Vec::new()));
     }
     let source: OutputSource = world.output.parse()?;
@@ -241,13 +238,16 @@ fn add_job(result: &mut GuestResult, proven: &Job, given: &RunSettings) -> anyho
         result.output = None;
     }
     let is_comparable = match source {
-        OutputSource::Tree => {
-            given.world.output == OutputSource::Tree || has_runtime(&world.asset_names)
-        }
+        OutputSource::Tree => given.world.output == OutputSource::Tree || world.has_script(),
         OutputSource::Stdout => {
-            given.world.output != OutputSource::Tree || has_runtime(&given.world.asset_names)
+            given.world.output != OutputSource::Tree || given.assets.iter().any(Asset::is_script)
         }
         OutputSource::File(_) => matches!(given.world.output, OutputSource::File(_)),
+        OutputSource::Changes => {
+            anyhow::bail!(
+                "its job had `--output-from changes`; save the result without that option"
+            )
+        }
     };
     ensure!(is_comparable, "its job had `--output-from {}`; use that option", world.output);
     let seed = world.seed.map_or_else(|| "no --seed".to_owned(), |seed| format!("--seed {seed}"));

@@ -13,8 +13,8 @@ use compute_jobs::job::RunSettings;
 use compute_rerun::{
     Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
 };
-use compute_sandbox::EngineKind;
 use compute_sandbox::examine::SectionBytes;
+use compute_sandbox::{EngineKind, JobInput};
 
 use crate::result::{GuestResult, SideResult};
 
@@ -85,7 +85,7 @@ impl ComparedGuest {
         world.seed = Some(hidden.seed);
         world.time_unix_ms = hidden.time_unix_ms;
         if self.sees_file_names {
-            world.name_input(&file.guest_name);
+            world.input = JobInput::with_alias(&file.guest_name);
         }
         let inputs = JobInputs { slice, settings, timeout_ms: self.timeout_ms };
         let job = EngineJob::new(self.engine, &self.guest.module, &inputs, 1);

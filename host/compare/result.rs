@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use compute_jobs::job::RunSettings;
 use compute_rerun::{ChangedFile, EngineResult, EngineRun, FileChange};
 use compute_sandbox::digest::Digest;
-use compute_sandbox::{Outcome, OutputSource, SCRIPT_ASSET, remark_on};
+use compute_sandbox::{Asset, Outcome, OutputSource, remark_on};
 use serde::{Deserialize, Serialize};
 
 use crate::numbers::NumberPair;
@@ -149,7 +149,7 @@ impl GuestResult {
             return Err(NoResult::AtLimit(why.to_owned()));
         }
         let mut files = seen.files;
-        if settings.world.asset_names.iter().any(|name| name == SCRIPT_ASSET) {
+        if settings.assets.iter().any(Asset::is_script) {
             // A runtime links the input and its working directory, and has caches in /usr.
             files
                 .retain(|path, file| file.change != FileChange::Link && !path.starts_with("/usr/"));

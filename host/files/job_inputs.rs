@@ -4,15 +4,10 @@ use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use compute_jobs::job::{
-    Asset, COPIED_BYTES_MAX, LimitsChoice, RunSettings, WORLD_HEADING, WorldChoice,
-};
-use compute_sandbox::limits::Limits;
+use compute_jobs::job::{COPIED_BYTES_MAX, LimitsChoice, WORLD_HEADING, WorldChoice};
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET, WorldSettings, is_asset_name};
 
-use crate::assets::open_asset;
 use crate::spool::Spool;
-use crate::tree;
 use crate::tree_filter::TreeFilter;
 
 /// Arguments of a guest.
@@ -41,10 +36,20 @@ pub struct JobInputArgs {
 impl JobInputArgs {
     /// Adds a script as an asset, and its path as an argument of the interpreter, behind `options`.
     pub fn add_script(&mut self, script: &Path, options: &[&str]) {
-        let script_path = format!("/assets/{}", script_name(script));
-        let first = options.iter().copied().chain([&*script_path]).map(OsString::from);
-        self.args.splice(..0, first);
-        self.assets.push((script_name(script).to_owned(), script.to_owned()));
+        let name = self.add_file(script);
+        self.prepend_script(&Path::new("/assets").join(name), options);
+    }
+
+    /// Adds a file as an asset, and returns the name of that.
+    pub fn add_file<'a>(&mut self, file: &'a Path) -> &'a str {
+        let name = script_name(file);
+        self.assets.push((name.to_owned(), file.to_owned()));
+        name
+    }
+
+    /// Puts an interpreter's options, and the guest's path of its script, before the arguments.
+    pub fn prepend_script(&mut self, script: &Path, options: &[&str]) {
+        self.args.splice(..0, options.iter().map(OsString::from).chain([script.into()]));
     }
 
     /// Returns whether an argument names an asset, as that of [`Self::add_script`] does.
@@ -63,7 +68,7 @@ impl JobInputArgs {
     }
 
     /// Puts an argument before the others.
-    pub fn prepend_arg(&mut self, arg: &str) {
+    pub fn prepend_arg(&mut self, arg: impl Into<OsString>) {
         self.args.insert(0, arg.into());
     }
 
@@ -121,25 +126,10 @@ impl JobInputArgs {
         }
         options
     }
-
-    /// Reads the assets, and returns the settings of a job.
-    pub fn settings(&self, default: Limits) -> anyhow::Result<RunSettings> {
-        let assets = self.assets().map(|(name, path)| match name {
-            ROOT_TREE => Ok(Asset::new(tree::read(path, self.tree_filter.as_ref())?.into_bytes())),
-            _ => open_asset(name, path),
-        });
-        let asset_names = self.assets().map(|(name, _)| name.to_owned()).collect();
-        Ok(RunSettings {
-            args: self.joined().into(),
-            assets: assets.collect::<Result<_, _>>()?,
-            limits: self.limits.limits_or(default),
-            world: WorldSettings { asset_names, ..self.world.or(WorldSettings::default()) }.into(),
-        })
-    }
 }
 
 /// Returns the name of a script as an asset.
-pub fn script_name(script: &Path) -> &str {
+fn script_name(script: &Path) -> &str {
     let name = script.file_name().and_then(OsStr::to_str);
     name.filter(|name| is_asset_name(name)).unwrap_or("script")
 }

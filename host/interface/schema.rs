@@ -90,7 +90,6 @@ pub struct HealthBody {
 ///
 /// # Panics
 /// If a field is missing or unknown.
-#[doc(hidden)]
 #[track_caller]
 pub fn assert_describes<T: DeserializeOwned + Serialize>(json: &Value) {
     let parsed: T = serde_json::from_value(json.clone()).expect("the schema has all fields");

@@ -19,29 +19,25 @@ pub use compute_built_in::{
     AUDIO, BUILT_IN, BuiltInModule, Conventions, IMAGE, LANGUAGE, MUX, ONNX, VIDEO, built_in,
     built_in_named,
 };
-#[doc(hidden)]
 pub use compute_built_in::{present_name, successor_of};
 pub use compute_proof::{
     ASSETS_MAX, NotASliceId, NotAnOwnerName, OWNERS_MAX, OwnerName, SliceId, WORKLOAD_NAMES,
 };
-use compute_proof::{Blob, Job};
+use compute_proof::{Blob, Job, JobWorld};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::mapped::is_mapped;
 pub use compute_sandbox::{Asset, HELD_BYTES_MAX};
 use compute_sandbox::{
-    OutputSource, Priority, ROOT_TREE, SeedAndTime, WorldSettings, first_misread, is_asset_name,
-    is_input_name, without_input_alias,
+    EncodedWorld, OutputSource, Priority, SeedAndTime, WorldSettings, first_misread, is_asset_name,
+    root_tree_of,
 };
 
 pub use self::allowance::{AMPLE, Allowance, LimitsChoice, limits_of};
 use self::asset_file::bytes_of;
 pub use self::asset_file::{ASSETS_BYTES_MAX, COPIED_BYTES_MAX, MappedTrees, open_asset};
-#[doc(hidden)]
 pub use self::pins::Pins;
 pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
-#[doc(hidden)]
 pub use self::slice::parts::{SlicePart, digest_of_prefix};
-#[doc(hidden)]
 pub use self::slice::{FILE_NAME_BYTES_MAX, RunNames};
 pub use self::slice::{OpenSlice, Slice, SliceError};
 pub use self::workload::{
@@ -90,10 +86,8 @@ pub struct RunOptions {
     pub priority: Priority,
     /// The settings of the job that were drawn for this request. An earlier result with other
     /// values serves as well, if its guest has not read them.
-    #[doc(hidden)]
     pub unpinned: SeedAndTime,
     /// Whether the environment is another owner's, and so is not kept for the tenant to read.
-    #[doc(hidden)]
     pub hides_environment: bool,
 }
 
@@ -117,6 +111,7 @@ pub enum Reuse {
 
 /// Error of a job with more arguments or assets than a job may have.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
 pub enum JobError {
     #[error("the job has {0} assets; at most {ASSETS_MAX} are allowed")]
     TooManyAssets(usize),
@@ -184,12 +179,34 @@ impl JobSpec {
 }
 
 impl RunSettings {
+    /// Returns the settings for a rerun of `job` with these parts. Their digests are not compared.
+    pub fn of_job(job: &Job, args: Vec<u8>, environment: Vec<u8>, mut assets: Vec<Asset>) -> Self {
+        let world = job.world.settings(environment, &mut assets).into();
+        Self { args: args.into(), assets, limits: limits_of(job.limits, Limits::DEFAULT), world }
+    }
+
+    /// Takes the settings of the world, and the names of the assets, from their encoding.
+    pub fn decode_world(&mut self, encoded: EncodedWorld) -> Result<(), JobError> {
+        self.world = encoded.clone().decode(&mut self.assets).into();
+        if self.encoded_world() != encoded {
+            let (names, assets) = (encoded.asset_names.len(), self.assets.len());
+            return Err(JobError::TooManyNames { names, assets });
+        }
+        Ok(())
+    }
+
+    /// Returns the settings of the world with the names of the assets, as formats spell them.
+    pub fn encoded_world(&self) -> EncodedWorld {
+        EncodedWorld::new(&self.world, &self.assets)
+    }
+
     /// Returns the job of a proof: a module with these settings on the slice `input`.
     pub fn job(&self, workload: &str, module: Digest, input: Blob) -> Job {
         Job {
             workload: workload.to_owned(),
             args: Digest::of(&self.args),
             assets: self.assets.iter().map(Asset::digest).collect(),
+            world: JobWorld::new(&self.world, &self.assets),
             ..Job::new(module, input, &self.world, self.limits)
         }
     }
@@ -203,23 +220,22 @@ impl RunSettings {
             bytes if bytes <= max => Ok(()),
             bytes => Err(JobError::TooLong { what, bytes, max }),
         };
-        let names = without_input_alias(&self.world.asset_names, self.assets.len());
-        let input = Some(&self.world.input_name).filter(|name| !is_input_name(name));
-        if let Some(name) = input.or_else(|| names.iter().find(|name| !is_asset_name(name))) {
-            return Err(JobError::NotAName(name.clone()));
+        if !self.world.input.is_valid() {
+            return Err(JobError::NotAName(self.world.input.name().to_owned()));
         }
-        if names.len() > self.assets.len() {
-            return Err(JobError::TooManyNames { names: names.len(), assets: self.assets.len() });
+        let names = Vec::from_iter(self.assets.iter().filter_map(Asset::name));
+        if let Some(name) = names.iter().find(|name| !is_asset_name(name)) {
+            return Err(JobError::NotAName((*name).to_owned()));
         }
-        if let Some(name) = repeated(names) {
-            return Err(JobError::RepeatedName(name.clone()));
+        if let Some(name) = repeated(&names) {
+            return Err(JobError::RepeatedName(name.to_owned()));
         }
         let names_bytes = names.iter().map(|name| name.len() as u64).sum();
         within("arguments", self.args.len() as u64, ARGS_BYTES_MAX)?;
         within("environment", self.world.environment.len() as u64, ENVIRONMENT_BYTES_MAX)?;
         within("names of assets", names_bytes, NAMES_BYTES_MAX)?;
         within("assets", self.assets_bytes(), ASSETS_BYTES_MAX)?;
-        within("files of the tree", bytes_of(self.tree()), COPIED_BYTES_MAX)?;
+        within("files of the tree", bytes_of(root_tree_of(&self.assets)), COPIED_BYTES_MAX)?;
         let copied = bytes_of(self.assets.iter().filter(|asset| !is_mapped(asset)));
         within("assets that are not files of 16 MiB or more", copied, COPIED_BYTES_MAX)
     }
@@ -229,20 +245,14 @@ impl RunSettings {
         bytes_of(&self.assets)
     }
 
-    /// Returns the archive of the tree that a program finds at `/`.
-    fn tree(&self) -> Option<&Asset> {
-        let root = self.world.asset_names.iter().position(|name| name == ROOT_TREE);
-        root.and_then(|index| self.assets.get(index))
-    }
-
     pub fn has_tree(&self) -> bool {
-        self.tree().is_some()
+        root_tree_of(&self.assets).is_some()
     }
 
     /// Refuses a tree that a program would find to differ from what tar programs extract. Reads
     /// the headers of the archive, once for each upload: [`RunSettings::check`] is for each run.
     pub fn check_tree(&self) -> Result<(), JobError> {
-        let Some(root) = self.tree() else { return Ok(()) };
+        let Some(root) = root_tree_of(&self.assets) else { return Ok(()) };
         // A tree over its limit is not read.
         self.check()?;
         match first_misread(root.bytes()) {
@@ -254,9 +264,9 @@ impl RunSettings {
 }
 
 /// Returns a text that occurs twice.
-fn repeated(texts: &[String]) -> Option<&String> {
+fn repeated<'a>(texts: &[&'a str]) -> Option<&'a str> {
     let mut seen = HashSet::new();
-    texts.iter().find(|text| !seen.insert(*text))
+    texts.iter().copied().find(|text| !seen.insert(*text))
 }
 
 impl Default for RunOptions {

@@ -29,12 +29,9 @@ use compute_sandbox::{
     Sandbox, SandboxError, format_of,
 };
 
-#[doc(hidden)]
 pub use self::cache::{CacheContents, RemovedCode};
-#[doc(hidden)]
 pub use self::cache::{settings_of, verifier_code_name};
 pub use self::code::CompiledCode;
-#[doc(hidden)]
 pub use self::code::contents::ContentFiles;
 pub use self::error::ModulesError;
 use self::failures::KnownFailures;
@@ -42,7 +39,6 @@ pub use self::later::{LATER_COMMAND, LaterCompiler};
 pub use self::names::{ModuleKey, ModuleName, NotAName};
 pub use self::problem::{of_module, of_stored};
 pub use self::proof_parts::{ProofParts, TEXT_BYTES_MAX};
-#[doc(hidden)]
 pub use self::shipped::read_by as read_shipped;
 pub use self::shipped::write_sections;
 use self::stored::tenant_of;
@@ -50,7 +46,6 @@ pub use self::stored::{
     AddedModule, AddedParts, Listed, ModuleRecord, ModuleView, NameClaim, Page, Quota, StoredError,
     StoredModules, StoredTotals,
 };
-#[doc(hidden)]
 pub use self::stored::{EarlierBuild, NameMove};
 pub use self::tiers::Recompile;
 use self::tiers::Recompiler;
@@ -264,7 +259,6 @@ impl Modules {
     }
 
     /// Returns the gate's report on a module, and the limits that it applied.
-    #[doc(hidden)]
     pub fn report(
         &self,
         _permit: &CompilerPermit,
@@ -455,7 +449,6 @@ impl Modules {
         })
     }
 
-    #[doc(hidden)]
     pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
         self.store()?.find(key)
     }
@@ -483,7 +476,6 @@ impl Modules {
 
 /// Returns the name of native code. It identifies the module, the gate that the module passed, and
 /// the settings of the engine.
-#[doc(hidden)]
 pub fn code_name(module: &Digest, settings: &Digest, gate: &GateLimits) -> Digest {
     let parts = [*module.as_bytes(), *settings.as_bytes(), *gate.digest().as_bytes()];
     Digest::of(&parts.concat())

@@ -199,19 +199,18 @@ pub(crate) fn base_name(entry: &str) -> String {
 #[cfg(test)]
 pub(crate) mod tests {
     use super::*;
-    use compute_primitives::settings::WorldSettings;
-    use compute_proof::{Blob, JobLimits};
+    use compute_proof::{Blob, JobLimits, JobWorld};
 
     /// Returns a job whose assets have their names as their contents.
     pub(crate) fn job(args: &str, assets: &[&str]) -> Job {
         let asset_names = assets.iter().map(ToString::to_string).collect();
-        let environment = b"A=1".to_vec();
+        let environment = Digest::of(b"A=1");
         Job {
             workload: "module".into(),
             module: Digest::of(b"wasm"),
             input: Blob { blake3: Digest::of(b""), bytes: 0 },
             args: Digest::of(args.as_bytes()),
-            world: (&WorldSettings { asset_names, environment, ..WorldSettings::default() }).into(),
+            world: JobWorld { asset_names, environment, ..JobWorld::default() },
             limits: JobLimits { gas: 1, memory_bytes: 1, output_bytes: 1 },
             assets: assets.iter().map(|name| Digest::of(name.as_bytes())).collect(),
             profile: Digest::of(b""),

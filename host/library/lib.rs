@@ -49,7 +49,7 @@ pub mod key {
 /// The world and the outcome of a guest, and the parts from which a runner is made.
 pub mod sandbox {
     pub use compute_sandbox::{
-        Admitted, Compiler, GateLimits, Outcome, OutputSource, Sandbox, WorldSettings,
+        Admitted, Compiler, GateLimits, JobInput, Outcome, OutputSource, Sandbox, WorldSettings,
     };
 
     /// The confined processes that run guests.

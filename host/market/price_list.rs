@@ -149,7 +149,6 @@ impl PriceList {
     }
 
     /// Gives an earlier version of a module the same lanes, unless it has its own.
-    #[doc(hidden)]
     pub fn copy_lanes(&mut self, module: Digest, earlier: Digest) {
         for mut lane in self.lanes.clone().into_iter().filter(|it| it.guest.module == module) {
             lane.guest.module = earlier;

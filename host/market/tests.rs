@@ -13,7 +13,6 @@ use compute_base::tenant::Tenant;
 use compute_primitives::execution::Execution;
 use compute_primitives::limits::{Limits, Usage};
 use compute_primitives::outcome::Outcome;
-use compute_primitives::settings::WorldSettings;
 use compute_proof::{Blob, Claim, Job};
 use tempfile::TempDir;
 
@@ -54,7 +53,7 @@ fn claim(gas: u64) -> Claim {
         module: none,
         input: Blob { blake3: none, bytes: 0 },
         args: none,
-        world: (&WorldSettings::default()).into(),
+        world: Default::default(),
         limits: Limits::DEFAULT.into(),
         assets: Vec::new(),
         profile: none,

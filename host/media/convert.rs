@@ -26,7 +26,7 @@ use compute_interface::terminal::{ExitStatus, is_broken_pipe, print, print_error
 use compute_jobs::job::{IMAGE, LimitsChoice};
 use compute_layout::{ResultLayout, format_of};
 use compute_remote::{BatchArgs, BatchReporter, Session, batch_files};
-use compute_runner::batch::{BatchRequest, SliceReport};
+use compute_runner::batch::{BatchJob, BatchRequest, SliceReport};
 use compute_runner::{CacheSource, RunAnswer};
 
 #[derive(Args)]
@@ -120,12 +120,8 @@ pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStat
     for (file, source) in old.iter_mut().zip(reporter.sources.iter()) {
         file.known_output = reporter.existing(source);
     }
-    let (limits, no_cache) = (args.limits, args.batch.no_cache);
-    let request = BatchRequest {
-        limits,
-        no_cache,
-        ..compute_remote::of_workload(kind.module, old, &args.to)
-    };
+    let job = BatchJob { limits: args.limits, ..BatchJob::of_workload(kind.module, &args.to) };
+    let request = BatchRequest::new(job, old);
     compute_remote::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 

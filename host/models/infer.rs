@@ -24,7 +24,7 @@ use compute_files::{FileLists, NewFiles, Spool};
 use compute_interface::terminal::ExitStatus;
 use compute_jobs::job::LimitsChoice;
 use compute_remote::{BatchArgs, LocalName, Session, batch_files};
-use compute_runner::batch::BatchRequest;
+use compute_runner::batch::{BatchAsset, BatchJob, BatchRequest};
 
 /// Extensions of the inputs in a directory, for an ONNX model without a tokenizer.
 const ONNX_INPUTS: &[&str] = &[
@@ -157,17 +157,15 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
     let mut assets = Vec::new();
     for (name, path) in &model.assets {
         match on_remote.as_ref().filter(|_| path.as_os_str().is_empty()) {
-            Some(remote) => assets.extend(remote.source_of(name).map(|it| (name.clone(), it))),
+            Some(remote) => assets.extend(
+                remote.source_of(name).map(|source| BatchAsset { name: name.clone(), source }),
+            ),
             None => assets.extend(compute_remote::assets([(&**name, &**path)].into_iter(), None)?),
         }
     }
-    let request = BatchRequest {
-        assets,
-        limits: args.limits,
-        no_cache: args.batch.no_cache,
-        is_streamed: reporter.stream.is_some(),
-        ..compute_remote::of_workload(model.module, inputs, &args.arguments())
-    };
+    let job = BatchJob::of_workload(model.module, &args.arguments());
+    let mut request = BatchRequest::new(BatchJob { assets, limits: args.limits, ..job }, inputs);
+    request.options.is_streamed = reporter.stream.is_some();
     compute_remote::execute(session, &args.batch, request, &mut spool, &mut reporter)
 }
 

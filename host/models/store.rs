@@ -200,7 +200,7 @@ impl Models {
     /// Returns the files of a model as the assets of a job. They are mapped, and checked when this
     /// process uses them for the first time.
     pub fn assets(&self, record: &ModelRecord) -> Result<Vec<Asset>, ModelsError> {
-        record.files.iter().map(|file| self.asset(record, file)).collect()
+        record.files.iter().map(|file| Ok(self.asset(record, file)?.named(&file.name))).collect()
     }
 
     /// Returns the path of a file, by which only [`Models::asset_at`] finds it: no other file of a

@@ -7,7 +7,7 @@ use crate::model::Model;
 use crate::transformers::ModelKind;
 use compute_files::Spool;
 use compute_remote::{Session, batch_files};
-use compute_runner::batch::BatchRequest;
+use compute_runner::batch::{BatchJob, BatchRequest};
 
 /// A request for one token. An embedding model takes it as a text.
 const REQUEST: &[u8] = br#"{"raw_prompt": "a", "max_tokens": 1}"#;
@@ -18,10 +18,9 @@ pub fn run(model: &Model, session: &Session) -> anyhow::Result<ModelKind> {
     let slice = spool.keep(REQUEST)?;
     let files = batch_files(&[slice], REQUEST.len() as u64, &mut spool)?;
     let assets = model.assets.iter().map(|(name, path)| (name.as_str(), path.as_path()));
-    let request = BatchRequest {
-        assets: compute_remote::assets(assets, None)?,
-        ..compute_remote::of_workload(model.module, files, &[])
-    };
+    let assets = compute_remote::assets(assets, None)?;
+    let job = BatchJob { assets, ..BatchJob::of_workload(model.module, &[]) };
+    let request = BatchRequest::new(job, files);
     let run = async |client| compute_remote::run_one(&client, request).await;
     let run = compute_remote::with_local_client(session, None, run)?
         .context("its trial run was interrupted")?;

@@ -58,7 +58,6 @@ impl FromStr for Digest {
 
 /// Implements `From`, `Debug` and serde's traits for a newtype of bytes that has `Display` and
 /// `FromStr`. Human-readable formats use the text; binary formats use the bytes.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! byte_id {
     ($type:ty, $bytes:expr) => {
@@ -95,7 +94,6 @@ macro_rules! byte_id {
         }
     };
 }
-#[doc(hidden)]
 pub use byte_id;
 
 byte_id!(Digest, 32);

@@ -25,7 +25,6 @@ pub struct Execution {
     pub usage: Usage,
     /// Whether the guest has read random bytes, and the real time. Otherwise it does the same
     /// with each seed, or at each time.
-    #[doc(hidden)]
     pub has_read: SeedAndTime,
     /// Present if the caller requested it, and the guest ran in this process.
     pub trace: Option<Trace>,

@@ -13,6 +13,10 @@ pub mod outcome;
 pub mod version;
 // Settings of that world.
 pub mod settings;
+// Files that a job provides beside its input.
+pub mod asset;
+// Settings and names of assets, as stored formats spell them.
+pub mod encoded_world;
 // The result of a run.
 pub mod execution;
 // The number of cores.

@@ -22,25 +22,9 @@ pub const SCRIPT_ASSET: &str = "__main__";
 /// Name of the input in `/in`, unless the job has another.
 pub const DEFAULT_INPUT_NAME: &str = "slice";
 
-/// The setting that makes `slice` an unlisted second name of the input, in `/in` and in `/out`. It
-/// follows the names of all assets. So each format of a job can carry it, and a release without the
-/// setting refuses the job instead of signing another result.
-pub const INPUT_ALIAS: &str = "/in/slice";
-
-/// The name of the input that selects the world of a process, which `node exec` uses: the input is
-/// only standard input, and the root tree has all files. It is no file name, so a release without
-/// this world refuses the job.
-pub const STANDARD_INPUT: &str = "/dev/stdin";
-
-/// Does the same for a guest that may not use its input: any use ends the run with
-/// [`Outcome::InputRange`](crate::outcome::Outcome::InputRange). So each other result of such a job
-/// shows that the guest has no need of an input.
-pub const WITHHELD_INPUT: &str = "/dev/stdin/withheld";
-
 /// Settings of the world, in addition to the arguments, the input and the assets. They are part of
-/// the job.
+/// the job. Stored formats have them as an [`EncodedWorld`](crate::encoded_world::EncodedWorld).
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-#[serde(default, deny_unknown_fields)]
 pub struct WorldSettings {
     /// Version of the rules. A proof has it in its profile.
     pub version: WorldVersion,
@@ -50,17 +34,70 @@ pub struct WorldSettings {
     pub time_unix_ms: u64,
     /// The seed of all random bytes. Without one, they depend on the whole job.
     pub seed: Option<u64>,
-    /// Name of the input in `/in`.
-    pub input_name: String,
-    /// Names of the assets in `/assets`, in the order of their indices. One may be [`ROOT_TREE`].
-    /// After those of all assets, `/in/slice` makes `slice` a second name of the input.
-    pub asset_names: Vec<String>,
+    /// The way in which the guest gets its input.
+    pub input: JobInput,
     /// Which bytes are the output of the run.
     pub output: OutputSource,
 }
 
+/// The way in which a WASI program gets its input.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum JobInput {
+    /// As standard input, and as a file in `/in`.
+    File {
+        /// The name of the file.
+        name: String,
+        /// Whether `slice` is an unlisted second name of the file, in `/in` and in `/out`.
+        has_alias: bool,
+    },
+    /// Only as standard input. This is the world of a process, whose root tree has all files.
+    Stdin(StdinAccess),
+}
+
+/// Whether a process may use its standard input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum StdinAccess {
+    /// The guest may use it.
+    Given,
+    /// Any use ends the run with [`Outcome::InputRange`](crate::outcome::Outcome::InputRange). So
+    /// each other result shows that the guest has no need of an input.
+    Withheld,
+}
+
+impl JobInput {
+    /// Returns the input that has the name of its file, and `slice` as an alias.
+    pub fn with_alias(name: &str) -> Self {
+        Self::File { name: name.to_owned(), has_alias: true }
+    }
+
+    /// Returns whether `slice` is a second name of the input.
+    pub const fn has_alias(&self) -> bool {
+        matches!(self, Self::File { has_alias: true, .. })
+    }
+
+    /// Returns whether this is the input of a process.
+    pub const fn is_stdin(&self) -> bool {
+        matches!(self, Self::Stdin(_))
+    }
+
+    /// Returns whether the guest may not use its input.
+    pub const fn is_withheld(&self) -> bool {
+        matches!(self, Self::Stdin(StdinAccess::Withheld))
+    }
+
+    /// Returns false for a file whose name is no file name.
+    pub fn is_valid(&self) -> bool {
+        !matches!(self, Self::File { name, .. } if !is_file_name(name))
+    }
+}
+
+impl Default for JobInput {
+    fn default() -> Self {
+        Self::File { name: DEFAULT_INPUT_NAME.to_owned(), has_alias: false }
+    }
+}
+
 /// A selection among the seed and the start time of a run.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SeedAndTime {
     /// Whether the seed is selected.
@@ -104,6 +141,9 @@ pub enum OutputSource {
     File(String),
     /// All directories and files in `/out`, as a tar archive. Standard output goes to the log.
     Tree,
+    /// Both standard streams, and each file that the guest has written or removed, as a tar
+    /// archive.
+    Changes,
 }
 
 /// A text that names no source of an output.
@@ -115,20 +155,9 @@ pub enum OutputSource {
 pub struct NotAnOutput;
 
 impl OutputSource {
-    /// The source `changes`: both standard streams, and each file that the guest has written or
-    /// removed, as a tar archive. The enum is closed, so this is the file without a name.
-    #[doc(hidden)]
-    pub const CHANGES: Self = Self::File(String::new());
-
-    #[doc(hidden)]
-    pub const fn is_changes(&self) -> bool {
-        matches!(self, Self::File(name) if name.is_empty())
-    }
-
     /// Returns whether the output is the archive of a directory.
-    #[doc(hidden)]
     pub const fn is_tree(&self) -> bool {
-        matches!(self, Self::Tree) || self.is_changes()
+        matches!(self, Self::Tree | Self::Changes)
     }
 }
 
@@ -136,7 +165,7 @@ impl fmt::Display for OutputSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Stdout => f.write_str("stdout"),
-            _ if self.is_changes() => f.write_str("changes"),
+            Self::Changes => f.write_str("changes"),
             Self::File(name) => write!(f, "file:{name}"),
             Self::Tree => f.write_str("tree"),
         }
@@ -151,7 +180,7 @@ impl FromStr for OutputSource {
             Some(name) if is_output_file(name) => Ok(Self::File(name.to_owned())),
             None if text == "stdout" => Ok(Self::Stdout),
             None if text == "tree" => Ok(Self::Tree),
-            None if text == "changes" => Ok(Self::CHANGES),
+            None if text == "changes" => Ok(Self::Changes),
             _ => Err(NotAnOutput),
         }
     }
@@ -183,42 +212,15 @@ fn is_output_file(file: &str) -> bool {
     file.strip_prefix('/').map_or_else(|| is_file_name(file), is_path)
 }
 
-/// Returns whether `name` can name the input.
-pub fn is_input_name(name: &str) -> bool {
-    is_file_name(name) || is_input_of_process(name)
-}
-
-fn is_input_of_process(name: &str) -> bool {
-    matches!(name, STANDARD_INPUT | WITHHELD_INPUT)
-}
-
 /// Returns whether `name` can name an asset.
 pub fn is_asset_name(name: &str) -> bool {
     name == ROOT_TREE || is_file_name(name)
 }
 
-/// Returns whether the `asset_names` of a job have [`INPUT_ALIAS`].
-pub fn has_input_alias(names: &[String]) -> bool {
-    names.last().is_some_and(|name| name == INPUT_ALIAS)
-}
-
-/// Returns the `asset_names` of a job with so many assets, without a valid [`INPUT_ALIAS`].
-pub fn without_input_alias(names: &[String], assets: usize) -> &[String] {
-    if has_input_alias(names) && names.len() == assets + 1 { &names[..assets] } else { names }
-}
-
 impl WorldSettings {
-    /// Returns whether this is the world of a process; see [`STANDARD_INPUT`].
-    #[doc(hidden)]
-    pub fn is_process(&self) -> bool {
-        is_input_of_process(&self.input_name)
-    }
-
-    /// Gives the input the name of its file, and `slice` as an alias. All assets must have names.
-    #[doc(hidden)]
-    pub fn name_input(&mut self, name: &str) {
-        name.clone_into(&mut self.input_name);
-        self.asset_names.push(INPUT_ALIAS.to_owned());
+    /// Returns whether this is the world of a process; see [`JobInput::Stdin`].
+    pub const fn is_process(&self) -> bool {
+        self.input.is_stdin()
     }
 }
 
@@ -230,8 +232,7 @@ impl Default for WorldSettings {
             // 2000-01-01.
             time_unix_ms: 946_684_800_000,
             seed: None,
-            input_name: DEFAULT_INPUT_NAME.to_owned(),
-            asset_names: Vec::new(),
+            input: JobInput::default(),
             output: OutputSource::Stdout,
         }
     }

@@ -25,14 +25,11 @@ pub fn likely_args(job: &Job) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Blob, JobLimits};
-    use compute_primitives::settings::WorldSettings;
+    use crate::{Blob, JobLimits, JobWorld};
 
     #[test]
     fn usual_arguments_are_found_by_their_digest() {
         let found = |args: &str| {
-            let settings =
-                WorldSettings { asset_names: vec!["count.py".into()], ..WorldSettings::default() };
             let limits = JobLimits { gas: 1, memory_bytes: 1, output_bytes: 1 };
             let digest = Digest::of(b"");
             let job = Job {
@@ -40,7 +37,7 @@ mod tests {
                 module: digest,
                 input: Blob { blake3: digest, bytes: 0 },
                 args: Digest::of(args.as_bytes()),
-                world: (&settings).into(),
+                world: JobWorld { asset_names: vec!["count.py".into()], ..JobWorld::default() },
                 limits,
                 assets: vec![digest],
                 profile: digest,

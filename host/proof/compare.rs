@@ -121,11 +121,10 @@ impl Claim {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use compute_primitives::settings::WorldSettings;
 
     #[test]
     fn each_setting_of_the_world_is_compared() {
-        let world = JobWorld::from(&WorldSettings::default());
+        let world = JobWorld::default();
         let named = |names: [&str; 2]| JobWorld {
             asset_names: names.map(str::to_owned).into(),
             ..world.clone()

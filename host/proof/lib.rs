@@ -6,7 +6,6 @@
 
 // Messages of parsers in plain words.
 mod explain;
-#[doc(hidden)]
 pub mod shown;
 // Keys of nodes, and their signatures.
 pub mod key;
@@ -33,11 +32,13 @@ use std::time::{Duration, SystemTime};
 use serde::{Deserialize, Serialize};
 
 use self::key::{NodeKey, PublicKey, Signature};
+use compute_primitives::asset::Asset;
 use compute_primitives::digest::Digest;
+use compute_primitives::encoded_world::EncodedWorld;
 use compute_primitives::execution::Execution;
 use compute_primitives::limits::{Limits, Usage};
 use compute_primitives::outcome::Outcome;
-use compute_primitives::settings::{OutputSource, WITHHELD_INPUT, WorldSettings};
+use compute_primitives::settings::{JobInput, OutputSource, SCRIPT_ASSET, WorldSettings};
 
 pub use self::arguments::likely_args;
 pub use self::batch::{BATCH_MAX, BatchPlace, statement};
@@ -81,7 +82,7 @@ impl Job {
             module,
             input,
             args: Digest::of(b""),
-            world: world.into(),
+            world: JobWorld::new(world, &[]),
             limits: limits.into(),
             assets: Vec::new(),
             profile: profile_of(world.version).digest(),
@@ -89,7 +90,8 @@ impl Job {
     }
 }
 
-/// World of a WASI program, in addition to its arguments, its input and its assets.
+/// World of a WASI program, in addition to its arguments, its input and its assets: an
+/// [`EncodedWorld`] that has only the digest of its environment.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct JobWorld {
@@ -102,40 +104,62 @@ pub struct JobWorld {
     /// Name of the input, and of each asset.
     pub input_name: String,
     pub asset_names: Vec<String>,
-    /// `stdout`, `tree`, or `file:` and a name or path.
+    /// `stdout`, `tree`, `changes`, or `file:` and a name or path.
     pub output: String,
 }
 
-impl From<&WorldSettings> for JobWorld {
-    fn from(settings: &WorldSettings) -> Self {
+impl From<EncodedWorld> for JobWorld {
+    fn from(world: EncodedWorld) -> Self {
         Self {
-            environment: Digest::of(&settings.environment),
-            time_unix_ms: settings.time_unix_ms,
-            seed: settings.seed,
-            input_name: settings.input_name.clone(),
-            asset_names: settings.asset_names.clone(),
-            output: settings.output.to_string(),
+            environment: Digest::of(&world.environment),
+            time_unix_ms: world.time_unix_ms,
+            seed: world.seed,
+            input_name: world.input_name,
+            asset_names: world.asset_names,
+            output: world.output.to_string(),
         }
     }
 }
 
+impl Default for JobWorld {
+    fn default() -> Self {
+        EncodedWorld::default().into()
+    }
+}
+
 impl JobWorld {
+    /// Returns the world of a job with these settings and assets.
+    pub fn new(settings: &WorldSettings, assets: &[Asset]) -> Self {
+        EncodedWorld::new(settings, assets).into()
+    }
+
+    /// Returns the way in which the guest has got its input.
+    pub fn input(&self) -> JobInput {
+        JobInput::decode(&self.input_name, &self.asset_names)
+    }
+
+    /// Returns whether the guest is a runtime with a script.
+    pub fn has_script(&self) -> bool {
+        self.asset_names.iter().any(|name| name == SCRIPT_ASSET)
+    }
+
     /// Returns whether the output is the archive of a directory.
-    #[doc(hidden)]
     pub fn has_tree_as_output(&self) -> bool {
         self.output.parse().is_ok_and(|source: OutputSource| source.is_tree())
     }
 
-    /// Returns the settings, without the environment, of which the digest alone is known.
-    pub fn settings(&self) -> WorldSettings {
-        WorldSettings {
+    /// Returns the settings for a rerun with this environment, and gives its assets their names.
+    pub fn settings(&self, environment: Vec<u8>, assets: &mut [Asset]) -> WorldSettings {
+        let encoded = EncodedWorld {
+            environment,
             time_unix_ms: self.time_unix_ms,
             seed: self.seed,
             input_name: self.input_name.clone(),
             asset_names: self.asset_names.clone(),
             output: self.output.parse().unwrap_or_default(),
-            ..WorldSettings::default()
-        }
+            ..EncodedWorld::default()
+        };
+        encoded.decode(assets)
     }
 }
 
@@ -325,9 +349,8 @@ impl SliceProof {
     }
 
     /// Returns whether the guest has only asked for its withheld input, which is no failure.
-    #[doc(hidden)]
     pub fn asks_for_input(&self) -> bool {
-        self.outcome() == Outcome::InputRange && self.job().world.input_name == WITHHELD_INPUT
+        self.outcome() == Outcome::InputRange && self.job().world.input().is_withheld()
     }
 
     /// Returns the proof hash; see [`Claim::proof`].

@@ -8,11 +8,10 @@ use super::{Blob, Claim, Observed, world_of};
 use crate::names::WORKLOAD_NAMES;
 use compute_meter::QUANTUM;
 use compute_primitives::digest::Digest;
+use compute_primitives::encoded_world::without_input_alias;
 use compute_primitives::limits::Limits;
 use compute_primitives::outcome::Outcome;
-use compute_primitives::settings::{
-    OutputSource, is_asset_name, is_input_name, without_input_alias,
-};
+use compute_primitives::settings::{OutputSource, is_asset_name};
 
 /// The rule by which a proof contradicts itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -31,7 +30,7 @@ const RULES: [(&str, ProofRule); 17] = [
         let world = &claim.job.world;
         let output = world.output.parse::<OutputSource>();
         let are_assets_named = asset_names(claim).iter().all(|name| is_asset_name(name));
-        output.is_ok() && is_input_name(&world.input_name) && are_assets_named
+        output.is_ok() && world.input().is_valid() && are_assets_named
     }),
     ("it names more assets than its job has", |claim, _| {
         asset_names(claim).len() <= claim.job.assets.len()
@@ -117,7 +116,6 @@ mod tests {
     use super::*;
     use crate::key::NodeKey;
     use crate::{DecodeError, Job, JobLimits, SliceProof, profile};
-    use compute_primitives::settings::WorldSettings;
 
     fn valid() -> (Claim, Observed) {
         let job = Job {
@@ -125,7 +123,7 @@ mod tests {
             module: Digest::of(b"module"),
             input: Blob { blake3: Digest::of(b"input"), bytes: 5 },
             args: Digest::of(b""),
-            world: (&WorldSettings::default()).into(),
+            world: Default::default(),
             limits: JobLimits { gas: 9, memory_bytes: 2 * PAGE_BYTES, output_bytes: 7 },
             assets: Vec::new(),
             profile: profile().digest(),

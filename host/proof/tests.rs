@@ -9,7 +9,7 @@ pub fn claim(outcome: Outcome, proof: Option<Digest>) -> Claim {
         module: Digest::of(b"module"),
         input: blob,
         args: Digest::of(b""),
-        world: (&WorldSettings::default()).into(),
+        world: Default::default(),
         limits: JobLimits { gas: 1, memory_bytes: 1 << 16, output_bytes: 3 },
         assets: vec![Digest::of(b"a"), Digest::of(b"b")],
         profile: profile().digest(),

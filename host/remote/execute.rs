@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::Context as _;
 use clap::Args;
 use compute_base::binary::Binary;
-use compute_base::digest::Digest;
 use compute_base::process;
 use compute_base::quantity::counts;
 use compute_files::assets::read_asset;
@@ -16,12 +15,13 @@ use compute_files::tree::{self, PackedTree};
 use compute_files::{BatchProgress, Spool, TreeFilter};
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::{ExitStatus, interrupted};
-use compute_jobs::job::{BuiltInModule, LimitsChoice, PolicyChoice};
+use compute_jobs::job::PolicyChoice;
+use compute_runner::WantedParts;
 use compute_runner::batch::{
-    AssetSource, BatchFile, BatchPart, BatchRequest, GuestSource, SliceReport,
+    AssetSource, BatchAsset, BatchFile, BatchPart, BatchRequest, SliceReport,
 };
 use compute_runner::defaults::JOBS_MAX;
-use compute_sandbox::{ROOT_TREE, SeedAndTime, WorldSettings};
+use compute_sandbox::ROOT_TREE;
 use futures_util::StreamExt as _;
 use tokio::runtime::Runtime;
 use tokio::time::{MissedTickBehavior, interval_at};
@@ -81,59 +81,20 @@ pub trait BatchReporter {
     fn end(&mut self) -> ExitStatus;
 }
 
-/// Returns the request to run a workload of this program on its user's own files.
-pub fn of_workload(
-    workload: &BuiltInModule,
-    files: Vec<BatchFile>,
-    args: &[String],
-) -> BatchRequest {
-    let guest = GuestSource::Named(workload.name.to_owned());
-    let args = Binary(args.join("\0").into_bytes());
-    BatchRequest { files, guest, args, ..of_module(workload.digest(), workload.name) }
-}
-
-/// Returns the request to run a stored module, without files and with all defaults. It stays on
-/// the node until [`BatchRequest::with_policy`] gives it the policy of its job.
-pub fn of_module(module: Digest, name: &str) -> BatchRequest {
-    BatchRequest {
-        files: Vec::new(),
-        guest: GuestSource::Stored(module),
-        guest_name: name.to_owned(),
-        args: Binary(Vec::new()),
-        assets: Vec::new(),
-        limits: LimitsChoice::default(),
-        output_bytes: None,
-        world: WorldSettings::default(),
-        unpinned: SeedAndTime::default(),
-        id: None,
-        no_cache: false,
-        policy: PolicyChoice::HERE,
-        with_output: true,
-        preview_bytes: 0,
-        with_whole_log: false,
-        with_compiling: true,
-        with_warning: false,
-        is_streamed: false,
-    }
-}
-
 /// Returns the sources of assets. `filter` applies to the root tree.
 pub fn assets<'a>(
     assets: impl Iterator<Item = (&'a str, &'a Path)>,
     filter: Option<&TreeFilter>,
-) -> anyhow::Result<Vec<(String, AssetSource)>> {
+) -> anyhow::Result<Vec<BatchAsset>> {
     let source = |(name, path): (&str, &Path)| {
         let tree = (name == ROOT_TREE).then(|| tree::read(path, filter)).transpose()?;
-        let source = match tree {
-            Some(PackedTree::Made(bytes)) => AssetSource::Inline(Binary(bytes)),
+        Ok(match tree {
+            Some(PackedTree::Made(bytes)) => BatchAsset::inline(name, bytes),
             // The bytes of a pipe are gone.
-            Some(PackedTree::AsFound(bytes)) if !path.is_file() => {
-                AssetSource::Inline(Binary(bytes))
-            }
-            None if !path.is_file() => AssetSource::Inline(Binary(read_asset(name, path)?)),
-            _ => AssetSource::File(Binary::of_path(path.to_owned())),
-        };
-        Ok((name.to_owned(), source))
+            Some(PackedTree::AsFound(bytes)) if !path.is_file() => BatchAsset::inline(name, bytes),
+            None if !path.is_file() => BatchAsset::inline(name, read_asset(name, path)?),
+            _ => BatchAsset::of_file(name, path.to_owned()),
+        })
     };
     assets.map(source).collect()
 }
@@ -151,7 +112,7 @@ pub fn batch_files(
 /// Writes long assets of a command to files, because the running node reads commands of a limited
 /// length.
 fn shorten(request: &mut BatchRequest, spool: &mut Spool) -> anyhow::Result<()> {
-    for (name, source) in &mut request.assets {
+    for BatchAsset { name, source } in &mut request.job.assets {
         let AssetSource::Inline(Binary(bytes)) = source else { continue };
         if bytes.len() > INLINE_BYTES_MAX {
             let copy = spool.write(bytes).with_context(|| format!("cannot copy asset `{name}`"))?;
@@ -170,6 +131,7 @@ pub fn execute(
     reporter: &mut impl BatchReporter,
 ) -> anyhow::Result<ExitStatus> {
     let mut request = request.with_policy(&args.policy);
+    request.options.no_cache = args.no_cache;
     let files = request.files.iter().map(|file| file.path.clone().into_path()).collect();
     let runtime = runtime()?;
     let jobs = args.jobs.map(|jobs| jobs as usize);
@@ -185,10 +147,10 @@ pub fn execute(
             if let Some(gas) =
                 runner.gas_for_sample(request.files.len()).filter(|_| sample.is_none())
             {
-                let gas = Some(request.limits.gas.map_or(gas, |own| own.min(gas)));
-                let limits = LimitsChoice { gas, ..request.limits };
+                let mut request = request.clone();
+                request.job.limits.gas =
+                    Some(request.job.limits.gas.map_or(gas, |own| own.min(gas)));
                 // A module or a model that only the remote has gets no estimate.
-                let request = BatchRequest { limits, ..request.clone() };
                 self::sample(session, &runtime, &request).iter().for_each(|it| runner.expect(it));
             }
             NodeClient::Remote(runner)
@@ -225,8 +187,8 @@ fn sample(
     let mut claims = Vec::new();
     for index in 0..count {
         let files = vec![files[(2 * index + 1) * files.len() / (2 * count)].1.clone()];
-        let one =
-            BatchRequest { files, id: None, with_output: false, ..request.clone().kept_here() };
+        let mut one = BatchRequest::new(request.job.clone(), files);
+        (one.wanted, one.options.no_cache) = (WantedParts::PROOF, request.options.no_cache);
         let answer = runtime.block_on(run_one(&client, one)).context("cannot estimate the cost")?;
         claims.push(answer.result.proof.claim().clone());
     }

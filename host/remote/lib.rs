@@ -45,8 +45,8 @@ pub use self::board::paid_prices;
 pub use self::estimate::{EstimatedWork, WorkSample};
 pub use self::exchange::member_proof;
 pub use self::execute::{
-    BatchArgs, BatchReporter, assets, batch_files, execute, of_module, of_workload, with_client,
-    with_local_client, with_silent_client, with_step_client,
+    BatchArgs, BatchReporter, assets, batch_files, execute, with_client, with_local_client,
+    with_silent_client, with_step_client,
 };
 pub use self::local::LocalParts;
 pub use self::local_names::LocalName;

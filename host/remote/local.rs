@@ -47,7 +47,7 @@ impl LocalParts {
 
     /// Reads the module and the assets of a batch, and finds its slices, as a local run does.
     pub(crate) fn slices(&self, request: BatchRequest) -> anyhow::Result<Vec<ReadySlice>> {
-        let workload = match &request.guest {
+        let workload = match &request.job.guest {
             GuestSource::FromFileName => None,
             GuestSource::Named(name) => Workload::named(name),
             GuestSource::Stored(digest) => Some(Workload::Stored(*digest)),
@@ -55,11 +55,11 @@ impl LocalParts {
                 Ok(module) => Some(Workload::Module(module.admitted)),
                 Err(error) => {
                     let cause = Arc::new(ModulesError::from(error));
-                    return Err(BatchError::of_module(&request.guest_name, cause).into());
+                    return Err(BatchError::of_module(&request.job.guest_name, cause).into());
                 }
             },
         };
-        request.policy.check()?;
+        request.policy().check()?;
         // The remote chooses the limits that the request leaves open.
         Ok(request.slices(workload, AMPLE, RunOptions::default(), self, self.slice_bytes_max)?)
     }

@@ -8,7 +8,7 @@ use compute_interface::query;
 use compute_interface::remote::RemoteName;
 use compute_jobs::job::{JobSpec, LimitsChoice, PolicyChoice, SliceId};
 use compute_proof::Job;
-use compute_sandbox::has_input_alias;
+use compute_sandbox::OutputSource;
 use serde_json::json;
 
 use crate::retries::code_of;
@@ -34,12 +34,10 @@ impl RemoteJob {
     /// Replaces the error of a remote that lacks a feature of this job. A remote announces no
     /// release, and this node has checked the job.
     pub fn explain(&self, error: anyhow::Error, remote: &RemoteName) -> anyhow::Error {
-        let world = &self.expected.world;
+        let world = &self.spec.settings.world;
         let feature = match code_of(&error) {
-            Some("malformed") if format!("{error:#}").contains("`tree` or `file:NAME` is") => {
-                "the output `changes`"
-            }
-            Some("no_file_name") if has_input_alias(&world.asset_names) => "named inputs",
+            Some("malformed") if world.output == OutputSource::Changes => "the output `changes`",
+            Some("no_file_name") if world.input.has_alias() => "named inputs",
             _ => return error,
         };
         anyhow::anyhow!("the remote `{remote}` is too old for {feature}; have it upgraded to 0.7.0")
@@ -64,7 +62,7 @@ impl RemoteJob {
     }
 
     fn query(&self) -> serde_json::Result<String> {
-        let (workload, world) = (&self.spec.workload, &self.spec.settings.world);
+        let (workload, world) = (&self.spec.workload, self.spec.settings.encoded_world());
         let environment = String::from_utf8_lossy(&world.environment);
         let is_module = workload.name() == "module";
         let job = json!({

@@ -87,9 +87,9 @@ pub async fn run_one_logged(
         // The queue needs the type of an error, to decide on another attempt.
         NodeClient::InProcess(node) => {
             // A server warns in its response.
-            request.with_warning &= node.priority == Priority::Command;
+            let is_command = node.priority == Priority::Command;
             let batch = blocking(move || Batch::open(request, &node)).await??;
-            batch.warning.iter().for_each(PolicyWarning::print);
+            batch.warning.iter().filter(|_| is_command).for_each(PolicyWarning::print);
             let progress = RunProgress::default();
             let ran = batch.run_first(&progress).await?;
             *timeout_log = progress.timeout_log();
@@ -117,7 +117,7 @@ pub async fn run_one_streamed(
     mut request: BatchRequest,
     mut written: impl FnMut(&[u8]) -> anyhow::Result<()>,
 ) -> anyhow::Result<SliceReport> {
-    request.is_streamed = true;
+    request.options.is_streamed = true;
     make_absolute(&mut request)?;
     let mut parts = RunningBatch::start(client.clone(), request).parts;
     loop {
@@ -131,7 +131,7 @@ pub async fn run_one_streamed(
 /// Makes the paths of a batch absolute, because the running node has another working directory.
 pub fn make_absolute(request: &mut BatchRequest) -> anyhow::Result<()> {
     let files = request.files.iter_mut().filter(|file| file.copy.is_none());
-    let assets = request.assets.iter_mut().filter_map(|(_, source)| match source {
+    let assets = request.job.assets.iter_mut().filter_map(|asset| match &mut asset.source {
         AssetSource::File(path) => Some(path),
         AssetSource::Inline(_) | AssetSource::OnRemote(_) => None,
     });
@@ -163,10 +163,11 @@ fn results_here(
     unfinished: UnfinishedSlices,
 ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
     let open = move || {
-        let is_of_others = matches!(request.guest, GuestSource::Stored(_) | GuestSource::Module(_));
+        let guest = &request.job.guest;
+        let is_of_others = matches!(guest, GuestSource::Stored(_) | GuestSource::Module(_));
         // Only the reference guests run without workers, whose processes and threads count too.
         let is_built_in =
-            matches!(&request.guest, GuestSource::Named(name) if built_in_named(name).is_some());
+            matches!(guest, GuestSource::Named(name) if built_in_named(name).is_some());
         if is_of_others || is_built_in {
             process::check_threads(process::THREADS_RESERVED)?;
         }

@@ -11,7 +11,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::digest_of;
 use compute_interface::client::NodeClient;
-use compute_jobs::job::{RunRequest, SliceError};
+use compute_jobs::job::{LimitsChoice, PolicyChoice, RunRequest, SliceError};
 use compute_layout::Verdict;
 use compute_proof::{Blob, SliceProof};
 use compute_runner::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceReport};
@@ -58,7 +58,7 @@ pub struct SellerRunner {
 struct WantedSlice {
     slice: ReadySlice,
     /// The batch, without its files and assets.
-    batch: Arc<BatchRequest>,
+    batch: Arc<BatchChoices>,
     is_audited: bool,
     stream: Option<StreamedOutput>,
 }
@@ -130,11 +130,15 @@ impl SellerRunner {
         audited: BTreeSet<usize>,
     ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
         let (stream, mut written) = StreamedOutput::new();
-        let stream = Some(stream).filter(|_| request.is_streamed && request.files.len() == 1);
+        let stream = Some(stream).filter(|_| request.is_streamed());
         let written = stream::poll_fn(move |context| written.poll_recv(context));
         let results = async move {
-            let (files, assets) = (Vec::new(), Vec::new());
-            let batch = Arc::new(BatchRequest { files, assets, ..request.clone() });
+            let batch = Arc::new(BatchChoices {
+                limits: request.job.limits,
+                policy: request.policy(),
+                no_cache: request.options.no_cache,
+                wants_output: request.wanted.has_any_output(),
+            });
             let local = self.local.clone();
             let slices = blocking(move || local.slices(request)).await??;
             let ahead = self.parallel * AHEAD_PER_REQUEST;
@@ -175,7 +179,7 @@ impl SellerRunner {
         if self.audit.is_some() && job.spec.settings.assets.iter().any(is_placeholder) {
             bail!("--audit needs the model on this machine; store it with `node model add`");
         }
-        let is_wanted = |output: &Digest| batch.with_output && known_output != Some(*output);
+        let is_wanted = |output: &Digest| batch.wants_output && known_output != Some(*output);
         let error = match self.exchange(&job, is_wanted, is_audited).await {
             Ok(report) => return Ok(report),
             Err(error) => job.explain(error, &self.session.seller.node.name),
@@ -273,8 +277,16 @@ fn with_later_results(reports: SliceReports) -> SliceReports {
     parts.flat_map(stream::iter).boxed()
 }
 
+/// The choices that all slices of a batch share.
+struct BatchChoices {
+    limits: LimitsChoice,
+    policy: PolicyChoice,
+    no_cache: bool,
+    wants_output: bool,
+}
+
 /// Hashes the slice, and adds the choices of its batch.
-fn job_of(request: RunRequest, batch: &BatchRequest) -> Result<RemoteJob, Failure> {
+fn job_of(request: RunRequest, batch: &BatchChoices) -> Result<RemoteJob, Failure> {
     let RunRequest { job: spec, slice, options } = request;
     spec.settings.check().map_err(failure_of)?;
     let path = slice.path().map(Path::to_owned).unwrap_or_default();

@@ -1,8 +1,6 @@
 //! Cheap verification of a language model's completion: one forward pass over prompt and completion
 //! shows whether the model would generate the same tokens.
 
-use std::sync::Arc;
-
 use compute_built_in::BUILT_IN;
 
 use super::guest::NamedGuest;
@@ -57,8 +55,7 @@ impl AnswerCheck {
         let settings = &mut inputs.settings;
         let separator: &[u8] = if settings.args.is_empty() { b"" } else { b"\0" };
         settings.args = [&*settings.args, separator, CHECK].concat().into();
-        settings.assets.push(Asset::new(answer));
-        Arc::make_mut(&mut settings.world).asset_names.push(ANSWER.to_owned());
+        settings.assets.push(Asset::new(answer).named(ANSWER));
         let claimed = Claimed { gas: u64::MAX, output_bytes: OUTPUT_BYTES_MAX };
         let job = EngineJob {
             random_key: Some(proof.job().digest()),

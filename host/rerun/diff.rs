@@ -95,7 +95,7 @@ pub fn trace(
         input: found.input,
         args: Digest::of(&inputs.settings.args),
         assets: inputs.settings.assets.iter().map(Asset::digest).collect(),
-        world: JobWorld::from(&*inputs.settings.world),
+        world: inputs.settings.encoded_world().into(),
         limits: inputs.settings.limits.into(),
         gas: found.gas,
         end: found.trace,

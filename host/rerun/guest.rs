@@ -92,7 +92,6 @@ impl GuestReader {
     }
 
     /// Links a library in any format with its driver.
-    #[doc(hidden)]
     pub fn link(
         &self,
         library: &[u8],

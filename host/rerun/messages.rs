@@ -94,7 +94,6 @@ pub struct EngineRun {
     /// Counters for a profile; see [`crate::sandbox::Trace`].
     pub host: BTreeMap<String, (u64, u64)>,
     pub counters: Vec<u64>,
-    #[doc(hidden)]
     #[serde(skip)]
     pub observation: RunObservation,
     /// The demangled symbol of each counter above 0.
@@ -161,7 +160,6 @@ impl EngineRun {
     }
 
     /// Returns the first property in which two runs of one job differ.
-    #[doc(hidden)]
     pub fn difference(&self, other: &Self) -> Option<&'static str> {
         match () {
             () if self.input != other.input => Some("the slice that they read"),
@@ -218,7 +216,6 @@ impl EngineResult {
         Self::Failed { code: "engine_failed".to_owned(), message }
     }
 
-    #[doc(hidden)]
     pub fn of_error(error: &SandboxError) -> Self {
         match error {
             SandboxError::BeyondClaim(beyond) => Self::Beyond(*beyond),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
 use crate::sandbox::examine::{FileChange, FirstFiles, GuestEnd, LastState, TooManyChanges};
-use crate::sandbox::{Input, InputError, Outcome, ROOT_TREE, WorldVersion};
+use crate::sandbox::{Input, InputError, Outcome, WorldVersion, root_tree_of};
 
 /// How much of a run is observed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -118,8 +118,7 @@ impl SeriesObserver {
         observation.random_bytes = world.random_bytes();
         observation.elapsed_ns = world.elapsed_ns();
 
-        let index = settings.world.asset_names.iter().position(|name| name == ROOT_TREE);
-        let tree = index.and_then(|index| settings.assets.get(index));
+        let tree = root_tree_of(&settings.assets);
         let root = tree.map(Asset::digest);
         let version = settings.world.version;
         let start = match &mut self.start {

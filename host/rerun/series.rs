@@ -21,7 +21,7 @@ use crate::limits::Limits;
 use crate::proof::Blob;
 use crate::sandbox::mapped::{MappedFiles, is_mapped};
 use crate::sandbox::worker::frame;
-use crate::sandbox::{CODE_BYTES_MAX, Claimed, EngineKind, TraceWindow, WorldSettings};
+use crate::sandbox::{CODE_BYTES_MAX, Claimed, EncodedWorld, EngineKind, TraceWindow};
 
 /// Tag of a frame of JSON.
 const JSON: u8 = 0;
@@ -71,7 +71,7 @@ struct SeriesHeader {
 #[derive(Serialize, Deserialize)]
 struct Header {
     limits: Limits,
-    world: WorldSettings,
+    world: EncodedWorld,
     random_key: Option<Digest>,
     timeout_ms: Option<u64>,
     runs: u32,
@@ -98,7 +98,7 @@ impl EngineJob {
         };
         let header = Header {
             limits: settings.limits,
-            world: (*settings.world).clone(),
+            world: settings.encoded_world(),
             random_key: self.random_key,
             timeout_ms: *timeout_ms,
             runs: self.runs,
@@ -126,18 +126,15 @@ impl EngineJob {
         let args = read_blob(from)?;
         let find =
             |digest| assets.get(digest).cloned().ok_or_else(|| invalid("an asset is missing"));
+        let mut assets = header.assets.iter().map(find).collect::<io::Result<Vec<_>>>()?;
+        let world = header.world.decode(&mut assets).into();
         let inputs = JobInputs {
             slice: if header.slice_is_file {
                 SliceSource::File(OsString::from_vec(slice).into())
             } else {
                 SliceSource::Bytes(slice.into())
             },
-            settings: RunSettings {
-                args: args.into(),
-                assets: header.assets.iter().map(find).collect::<io::Result<_>>()?,
-                limits: header.limits,
-                world: header.world.into(),
-            },
+            settings: RunSettings { args: args.into(), assets, limits: header.limits, world },
             timeout_ms: header.timeout_ms,
         };
         Ok(Self {

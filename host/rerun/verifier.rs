@@ -50,13 +50,11 @@ impl Verifier {
     }
 
     /// Returns the result of each run, with the memory if it was requested.
-    #[doc(hidden)]
     pub fn run(&self, job: &EngineJob) -> Vec<JobAnswer> {
         self.run_series(std::slice::from_ref(job))
     }
 
     /// Runs jobs of one module and engine in one process. If that fails, there is only one result.
-    #[doc(hidden)]
     pub fn run_series(&self, jobs: &[EngineJob]) -> Vec<JobAnswer> {
         let Some(EngineJob { module, engine, .. }) = jobs.first() else { return Vec::new() };
         let series = |source, wasm| self.series(jobs, source, wasm);

@@ -53,7 +53,6 @@ impl RunProgress {
     }
 
     /// Returns the log of a guest that reached its time limit, or was cancelled, on this machine.
-    #[doc(hidden)]
     pub fn timeout_log(&self) -> String {
         String::from_utf8_lossy(&self.0.timeout_log.lock()).into_owned()
     }
@@ -83,7 +82,6 @@ impl RunProgress {
     }
 
     /// Returns the gas that the guest has certainly used. Its last quantum may be unused.
-    #[doc(hidden)]
     pub fn gas_used(&self) -> u64 {
         self.gas_granted().saturating_sub(QUANTUM)
     }

@@ -52,10 +52,8 @@ pub struct RunResult {
     /// Pay of the owners whose machines ran the slice; empty if this node did.
     pub pay: Vec<Pay>,
     /// The proof of the member that ran the slice, once this node has signed `proof`.
-    #[doc(hidden)]
     pub member_proof: Option<Box<SliceProof>>,
     /// Whether this node has confirmed the result of a member by a run of its own.
-    #[doc(hidden)]
     pub is_audited: bool,
     /// Whether `log` is from the store, which has cut or evicted it.
     pub(super) has_partial_log: bool,
@@ -73,6 +71,7 @@ pub struct RunAnswer {
 
 /// The reason why there is no result. A guest's own failure is a result, not an error.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum RunError {
     #[error(
         "slice id `{0}` already stands for other content, workload, arguments, assets, limits or \

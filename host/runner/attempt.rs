@@ -9,8 +9,7 @@ use compute_jobs::job::{
 };
 use compute_market::Bill;
 use compute_proof::Blob;
-use compute_sandbox::examine::with_timeout_log;
-use compute_sandbox::{Input as _, RunControl};
+use compute_sandbox::{Input as _, RunControl, SandboxError};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
@@ -223,9 +222,13 @@ fn run_step(
         RunPlace::Here | RunPlace::Count => {
             let listener = active.progress().listener().filter(|_| place == RunPlace::Here);
             let link = CallerLink { control, listener };
-            let execute = || reply.core.execute(&request, link, id, opened, job);
-            let (result, log) = with_timeout_log(execute);
-            active.progress().keep_timeout_log(log);
+            let result = reply.core.execute(&request, link, id, opened, job);
+            if let Err(RunError::Sandbox(
+                SandboxError::Deadline { log } | SandboxError::Cancelled { log },
+            )) = &result
+            {
+                active.progress().keep_timeout_log(log.clone());
+            }
             result
         }
         RunPlace::Nowhere => Err(RunError::TooFewOwners),

@@ -124,14 +124,12 @@ async fn report(state: PathBuf, total: Arc<AtomicU64>, cores: watch::Sender<usiz
 
 impl WorkloadRunner {
     /// Returns an empty backlog.
-    #[doc(hidden)]
     pub fn backlog(&self) -> JobBacklog {
         let cores = self.0.cluster.get().and_then(|cluster| cluster.cores());
         JobBacklog { jobs: 0, total: self.0.backlogs.in_process.clone(), cores }
     }
 
     /// Notes the backlog of a command, and returns the cores of the cluster.
-    #[doc(hidden)]
     pub fn note_backlog(&self, report: &ReportBacklog) -> usize {
         let mut reported = self.0.backlogs.reported.lock();
         reported.retain(|_, (_, time)| time.elapsed() < REPORT_COUNTS_FOR);
@@ -141,7 +139,6 @@ impl WorkloadRunner {
     }
 
     /// Returns the jobs that are in a backlog, or wait for a thread or a member.
-    #[doc(hidden)]
     pub fn waiting_jobs(&self) -> u64 {
         let for_members = self.0.cluster.get().map_or(0, |cluster| cluster.waiting());
         let in_process = self.0.backlogs.in_process.load(Ordering::Relaxed);

@@ -1,6 +1,7 @@
 //! Batches of slices for the command line. The running node executes a batch, or the command itself
 //! does. A batch is one command, and its results come in the order of the files.
 
+mod request;
 mod ready;
 mod in_order;
 mod events;
@@ -14,11 +15,9 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 pub use compute_interface::event_stream::Failure;
 use compute_interface::event_stream::{LongOperation, RawBytes};
-use compute_jobs::job::{
-    Asset, LimitsChoice, NotASliceId, PolicyChoice, RunOptions, SlicePart, Tenant, Workload,
-};
+use compute_jobs::job::{Asset, NotASliceId, RunOptions, Tenant, Workload};
 use compute_jobs::modules::ModulesError;
-use compute_sandbox::{Priority, SeedAndTime, WorldSettings};
+use compute_sandbox::Priority;
 use futures_util::future::Either;
 use futures_util::{Stream, stream};
 use serde::{Deserialize, Serialize};
@@ -27,51 +26,12 @@ pub use self::events::{EventReader, send_answer};
 use self::in_order::in_order;
 pub use self::ready::ReadySlice;
 use self::ready::slice_failure;
+pub use self::request::{AssetSource, BatchAsset, BatchFile, BatchJob, BatchRequest, GuestSource};
 pub use self::unfinished::UnfinishedSlices;
 use crate::defaults::{PolicyRefusal, RunDefaults};
 use crate::outputs::WantedParts;
 use crate::policy_warning::PolicyWarning;
 use crate::{CacheSource, RunAnswer, RunError, RunPart, RunProgress, StreamingRun, WorkloadRunner};
-
-/// The files to run, and the parameters that they share. Paths must be absolute if another process
-/// reads them.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BatchRequest {
-    pub files: Vec<BatchFile>,
-    pub guest: GuestSource,
-    pub guest_name: String,
-    pub args: Binary,
-    /// Name in messages and source of each asset.
-    pub assets: Vec<(String, AssetSource)>,
-    #[serde(flatten)]
-    pub limits: LimitsChoice,
-    /// Replaces the output limit of the config.
-    #[serde(default)]
-    pub output_bytes: Option<u64>,
-    /// Settings of a WASI program; the names of the assets are above.
-    pub world: WorldSettings,
-    /// The settings of `world` that were drawn for this request.
-    #[serde(default, skip_serializing_if = "SeedAndTime::is_empty")]
-    pub unpinned: SeedAndTime,
-    pub id: Option<String>,
-    pub no_cache: bool,
-    pub policy: PolicyChoice,
-    pub with_output: bool,
-    /// Without `with_output`, the command still needs an output of at most this length.
-    #[serde(default)]
-    pub preview_bytes: u64,
-    /// Whether a guest runs again if the store lacks some of its log.
-    #[serde(default)]
-    pub with_whole_log: bool,
-    /// Whether the command wants [`BatchEvent::Compiling`].
-    #[serde(default)]
-    pub with_compiling: bool,
-    /// Whether the command wants [`BatchEvent::Warning`].
-    #[serde(default)]
-    pub with_warning: bool,
-    /// Whether the output of a single slice is streamed while its guest writes it.
-    pub is_streamed: bool,
-}
 
 impl LongOperation for BatchRequest {
     type Event = BatchEvent;
@@ -132,52 +92,6 @@ impl From<Failure> for SliceReport {
     fn from(failure: Failure) -> Self {
         Self { result: Err(failure), certificate: None, timeout_log: String::new() }
     }
-}
-
-/// A slice file, under its name in messages.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BatchFile {
-    pub path: Binary,
-    /// File with its bytes, if the slice came through a pipe.
-    pub copy: Option<Binary>,
-    /// Digest of an output that the command has already. If this is the result, it is not sent.
-    pub known_output: Option<Digest>,
-    /// Files whose concatenation replaces `copy`. Not for a remote.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub parts: Vec<SlicePart>,
-    /// The name for [`WorldSettings::name_input`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub input_name: Option<String>,
-}
-
-impl BatchFile {
-    pub fn new(path: PathBuf, copy: Option<PathBuf>) -> Self {
-        Self {
-            path: Binary::of_path(path),
-            copy: copy.map(Binary::of_path),
-            known_output: None,
-            parts: Vec::new(),
-            input_name: None,
-        }
-    }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum AssetSource {
-    File(Binary),
-    /// The bytes themselves, for example from a pipe.
-    Inline(Binary),
-    /// A file of a model that a remote has stored.
-    OnRemote(Digest),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum GuestSource {
-    /// The name of each file begins with its workload.
-    FromFileName,
-    Named(String),
-    Stored(Digest),
-    Module(Binary),
 }
 
 /// The reason why a batch cannot start.
@@ -284,20 +198,20 @@ impl Batch {
     }
 
     fn open_now(mut request: BatchRequest, node: &BatchRunner) -> Result<Self, BatchError> {
-        let policy = node.defaults.policy(&node.tenant, &request.policy, &node.runner)?;
-        let workload = match std::mem::replace(&mut request.guest, GuestSource::FromFileName) {
+        let policy = node.defaults.policy(&node.tenant, &request.policy(), &node.runner)?;
+        let workload = match std::mem::replace(&mut request.job.guest, GuestSource::FromFileName) {
             GuestSource::FromFileName => None,
             GuestSource::Named(name) => Workload::named(&name),
             GuestSource::Stored(digest) => Some(Workload::Stored(digest)),
             GuestSource::Module(wasm) => {
                 let prepared = node.runner.modules().prepare(wasm.0);
-                let refused = |cause| BatchError::of_module(&request.guest_name, cause);
+                let refused = |cause| BatchError::of_module(&request.job.guest_name, cause);
                 Some(Workload::Module(prepared.map_err(refused)?))
             }
         };
         if let Some(workload) = &workload {
             let compiled = node.runner.modules().program(workload.module());
-            compiled.map_err(|cause| BatchError::of_module(&request.guest_name, cause))?;
+            compiled.map_err(|cause| BatchError::of_module(&request.job.guest_name, cause))?;
         }
         let defaults = &node.defaults;
         // The names of files only choose workloads that have the limits of untrusted modules.
@@ -310,15 +224,10 @@ impl Batch {
             priority: node.priority,
             ..RunOptions::default()
         };
-        let warning = PolicyWarning::of_job(defaults, &node.tenant, &request.policy, &node.runner);
-        let warning = warning.filter(|_| request.with_warning);
-        let output_bytes = if request.with_output {
-            0..u64::MAX
-        } else {
-            1..request.preview_bytes.saturating_add(1)
-        };
-        let wanted = WantedParts { output_bytes, has_whole_log: request.with_whole_log };
-        let is_streamed = request.is_streamed && request.files.len() == 1;
+        let warning = request.options.policy.as_ref();
+        let warning =
+            warning.and_then(|it| PolicyWarning::of_job(defaults, &node.tenant, it, &node.runner));
+        let (wanted, is_streamed) = (request.wanted.clone(), request.is_streamed());
         let assets = &*node.stored_assets;
         let slices =
             request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;

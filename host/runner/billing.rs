@@ -71,7 +71,9 @@ impl<'a> OpenBill<'a> {
             Ok(_) => self.bill.settle()?,
             Err(RunError::Payment(error)) if self.bill.waits_after(error) => self.bill.waive(),
             Err(RunError::Payment(_)) => self.stop(),
-            Err(RunError::Sandbox(SandboxError::Deadline)) if self.pays_for_timeout => self.stop(),
+            Err(RunError::Sandbox(SandboxError::Deadline { .. })) if self.pays_for_timeout => {
+                self.stop()
+            }
             Err(_) => self.bill.waive(),
         }
         self.bill.flush().await?;

@@ -78,7 +78,7 @@ impl ClusterStep {
             ClusterAnswer::Ran(result) => result,
             ClusterAnswer::TooFewOwners => return failed(RunError::TooFewOwners),
             _ if uncounted.is_some() => return count_here(),
-            ClusterAnswer::Deadline => return failed(SandboxError::Deadline.into()),
+            ClusterAnswer::Deadline => return failed(SandboxError::DEADLINE.into()),
             ClusterAnswer::Declined => return None,
         };
         let gas = result.proof.claim().gas();

@@ -30,7 +30,6 @@ impl Pay {
     }
 
     /// Sets the worth of one unit in the ledger. The amount there is rounded up, as a charge is.
-    #[doc(hidden)]
     pub fn with_worth(self, unit: Money) -> Self {
         let product = self.exact.nanos().saturating_mul(unit.nanos()).unsigned_abs();
         let nanos = product.div_ceil(Money::from_units(1).nanos().unsigned_abs());

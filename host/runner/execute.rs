@@ -161,16 +161,16 @@ impl RunnerCore {
             trace: None,
             tenant: options.tenant.token().unwrap_or_default().into(),
             may_use_snapshot: options.reuse == Reuse::Allowed,
+            listener,
         };
-        let execution =
-            self.sandbox.run_streaming(&program, invocation, listener).map_err(|error| {
-                match (error, source.path()) {
-                    (SandboxError::Input(error), Some(path)) => {
-                        SliceError::from_input(path, error).into()
-                    }
-                    (error, _) => RunError::from(error),
+        let execution = self.sandbox.run(&program, invocation).map_err(|error| {
+            match (error, source.path()) {
+                (SandboxError::Input(error), Some(path)) => {
+                    SliceError::from_input(path, error).into()
                 }
-            })?;
+                (error, _) => RunError::from(error),
+            }
+        })?;
         if let Some(run) = baseline {
             run.count(execution.usage.gas);
         }

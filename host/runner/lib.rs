@@ -26,12 +26,9 @@ mod execute;
 mod attempt;
 mod streaming_run;
 /// Limits, policies and other decisions of the node's owner about all runs.
-#[doc(hidden)]
 pub mod defaults;
-#[doc(hidden)]
 pub mod policy_warning;
 /// Batches: the slices of a command, run by the running node or by the command itself.
-#[doc(hidden)]
 pub mod batch;
 
 use std::path::Path;
@@ -58,7 +55,6 @@ pub use self::answer::{
     CacheSource, RunAnswer, RunError, RunResult, panic_in, reason_of, remarks_in,
 };
 use self::backlog::Backlogs;
-#[doc(hidden)]
 pub use self::backlog::{JobBacklog, ReportBacklog};
 use self::billing::{Billing, DefaultTimeout, OpenBill};
 pub use self::capacity::Capacity;
@@ -66,16 +62,13 @@ use self::cluster_step::ClusterStep;
 pub use self::earnings::{Earnings, Pay};
 use self::members::cluster::DispatchThreads;
 pub use self::members::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
-#[doc(hidden)]
 pub use self::members::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
-#[doc(hidden)]
 pub use self::members::withdrawal::StoredResults;
 use self::observation::{AnswerCounts, UsageGuard};
 pub use self::observation::{Observation, RequestUsage, SourceCounts};
-#[doc(hidden)]
 pub use self::output_cache::OutputCache;
+pub use self::outputs::WantedParts;
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore};
-#[doc(hidden)]
 pub use self::proof_store::{RunMark, RunNote};
 use self::proof_writer::ProofWriter;
 use self::single_flight::{Follower, SingleFlight};
@@ -213,12 +206,10 @@ impl WorkloadRunner {
 
     /// Bills the requests of paying tokens, and records the earnings of other machines. Only the
     /// first market counts.
-    #[doc(hidden)]
     pub fn set_market(&self, market: Arc<Market>, timeout_of: DefaultTimeout) {
         let _ = self.0.billing.set(Billing { market, timeout_of });
     }
 
-    #[doc(hidden)]
     pub fn market(&self) -> Option<&Arc<Market>> {
         Some(&self.0.billing.get()?.market)
     }
@@ -324,7 +315,6 @@ impl WorkloadRunner {
     }
 
     /// Removes all results of a tenant, from the store and from memory.
-    #[doc(hidden)]
     pub fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
         let own = self.0.results.iter().filter(|(key, _)| key.0 == *tenant);
         own.for_each(|(key, _)| self.0.results.invalidate(&*key));

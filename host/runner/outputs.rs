@@ -9,6 +9,7 @@ use compute_base::digest::Digest;
 use compute_base::storage::Reserve;
 use compute_jobs::job::{Placement, RunRequest, Tenant};
 use compute_proof::Blob;
+use serde::{Deserialize, Serialize};
 
 use super::{
     CacheSource, OutputCache, RunAnswer, RunError, RunProgress, RunResult, RunnerCore,
@@ -16,17 +17,32 @@ use super::{
 };
 
 /// The parts of a result that a caller needs beside the proof.
-#[derive(Clone)]
-pub(crate) struct WantedParts {
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WantedParts {
     /// The lengths at which the output is needed.
     pub output_bytes: Range<u64>,
+    /// Whether a guest runs again if the store lacks some of its log.
     pub has_whole_log: bool,
+}
+
+impl WantedParts {
+    pub const PROOF: Self = Self { output_bytes: 0..0, has_whole_log: false };
+    pub const OUTPUT: Self = Self { output_bytes: 0..u64::MAX, has_whole_log: false };
+    pub const ALL: Self = Self { has_whole_log: true, ..Self::OUTPUT };
+
+    /// Returns the wish for an output that is not empty, and is short enough to show.
+    pub const fn output_up_to(bytes_max: u64) -> Self {
+        Self { output_bytes: 1..bytes_max.saturating_add(1), ..Self::PROOF }
+    }
+
+    pub fn has_any_output(&self) -> bool {
+        self.output_bytes == Self::OUTPUT.output_bytes
+    }
 }
 
 impl WorkloadRunner {
     /// Keeps the outputs that this node computes for its owner, while the disks have `reserve`
     /// free.
-    #[doc(hidden)]
     pub fn set_output_cache(&self, cache: OutputCache, reserve: Reserve) {
         // A file that stays is checked again when it is used.
         let _ = cache.prune();
@@ -56,8 +72,7 @@ impl WorkloadRunner {
         known: Option<Digest>,
         progress: &RunProgress,
     ) -> Result<RunAnswer, RunError> {
-        let wanted = WantedParts { output_bytes: 0..u64::MAX, has_whole_log: false };
-        self.run_for(request, &wanted, known, progress).await
+        self.run_for(request, &WantedParts::OUTPUT, known, progress).await
     }
 
     /// Runs a slice, and completes a known result. The caller has the output `known` already.
@@ -81,7 +96,6 @@ impl WorkloadRunner {
     }
 
     /// Completes a paid result that came without its output.
-    #[doc(hidden)]
     pub async fn restore_output(
         &self,
         request: RunRequest,
@@ -115,7 +129,6 @@ impl WorkloadRunner {
     }
 
     /// Returns an output of the tenant from the cache, which has only the owner's. Reads the disk.
-    #[doc(hidden)]
     pub fn kept_output(&self, tenant: &Tenant, output: &Blob) -> Option<Vec<u8>> {
         let (cache, _) = self.0.outputs.get().filter(|_| *tenant == Tenant::OWNER)?;
         cache.read(output)

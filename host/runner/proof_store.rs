@@ -67,6 +67,7 @@ impl<I: Iterator<Item = Result<(u64, SliceProof), StorageError>>> NumberedProofs
 pub type MovedAside = (PathBuf, &'static str);
 
 /// An opened store.
+#[non_exhaustive]
 pub struct OpenedProofs {
     pub store: ProofStore,
     pub moved_aside: Option<MovedAside>,
@@ -136,7 +137,6 @@ impl ProofStore {
     }
 
     /// Evicts the proofs above a limit that was lowered, and frees their space.
-    #[doc(hidden)]
     pub fn trim(&self) -> Result<(), StorageError> {
         if self.database.read(|tree| PROOFS.next_victim(tree, self.proofs_max))?.is_some() {
             self.write(|_| Ok(()))?;
@@ -145,13 +145,11 @@ impl ProofStore {
         Ok(())
     }
 
-    #[doc(hidden)]
     pub fn health(&self) -> StoreHealth {
         self.database.health()
     }
 
     /// Fails if the store at `path` is damaged, and changes nothing.
-    #[doc(hidden)]
     pub fn inspect(path: &Path) -> Result<(), StorageError> {
         if path.exists() {
             Database::inspect(path, ProofTable::FORMER, |_| {})?;
@@ -208,7 +206,6 @@ impl ProofStore {
     }
 
     /// Returns the slice id that begins with `prefix`, if exactly one name in the store does.
-    #[doc(hidden)]
     pub fn only_id_with(
         &self,
         tenant: &Tenant,
@@ -237,7 +234,6 @@ impl ProofStore {
     }
 
     /// Returns the name of the file whose run has made the proof under `id`.
-    #[doc(hidden)]
     pub fn file_name(&self, tenant: &Tenant, id: &SliceId) -> Result<Option<String>, StorageError> {
         let found = self.database.read(|tree| table::detail(tree, &name(tenant, id), FILE_NAME))?;
         Ok(found.map(|file_name| String::from_utf8_lossy(&file_name).into_owned()))
@@ -248,12 +244,10 @@ impl ProofStore {
         path.parent().unwrap_or(path)
     }
 
-    #[doc(hidden)]
     pub fn note(&self, tenant: &Tenant, id: &SliceId) -> Result<RunNote, StorageError> {
         self.database.read(|tree| table::note(tree, &name(tenant, id)))
     }
 
-    #[doc(hidden)]
     pub fn mark(
         &self,
         tenant: &Tenant,
@@ -287,7 +281,6 @@ impl ProofStore {
         })
     }
 
-    #[doc(hidden)]
     pub fn count(&self, tenant: &Tenant) -> Result<usize, StorageError> {
         Ok(self.database.read(|tree| PROOFS.total(tree, token_of(tenant)))? as usize)
     }
@@ -304,7 +297,6 @@ impl ProofStore {
     }
 
     /// Returns the tenants that have proofs.
-    #[doc(hidden)]
     pub fn tenants(&self) -> Result<HashSet<Tenant>, StorageError> {
         let totals = self.database.read(|tree| PROOFS.totals(tree))?;
         Ok(totals.iter().map(|(token, _)| tenant_of(token)).collect())

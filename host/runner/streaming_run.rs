@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use compute_jobs::job::RunRequest;
 use compute_market::{Order, within};
-use compute_sandbox::OutputListener;
 use compute_sandbox::process::streamed_bytes_max;
+use compute_sandbox::{OutputListener, OutputSource};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -108,7 +108,7 @@ impl WorkloadRunner {
     /// machine is streamed; any other output comes as a whole.
     pub fn run_streaming(&self, request: RunRequest) -> StreamingRun {
         // The transcript is not the beginning of the output.
-        let has_transcript = request.job.settings.world.output.is_changes();
+        let has_transcript = request.job.settings.world.output == OutputSource::Changes;
         self.stream(request, if has_transcript { 0 } else { WAITING_BYTES_MAX })
     }
 
@@ -116,7 +116,7 @@ impl WorkloadRunner {
     /// that may wait, so that a slow reader neither loses the stream nor delays the guest.
     pub(crate) fn run_streaming_for_command(&self, request: RunRequest) -> StreamingRun {
         let settings = &request.job.settings;
-        if !settings.world.output.is_changes() {
+        if settings.world.output != OutputSource::Changes {
             return self.run_streaming(request);
         }
         let bytes_max = streamed_bytes_max(&settings.world, &settings.limits);

@@ -206,7 +206,6 @@ impl Compiler {
     /// # Errors
     ///
     /// The same as [`Compiler::prepare`].
-    #[doc(hidden)]
     pub fn link(
         &self,
         limits: &GateLimits,

@@ -202,7 +202,6 @@ impl CompileEngine {
     }
 
     /// Creates an engine for metered modules that have a second memory, for the search's probes.
-    #[doc(hidden)]
     pub fn for_probes() -> Result<Self, SandboxError> {
         Self::of(settings(Strategy::Cranelift).wasm_multi_memory(true))
     }

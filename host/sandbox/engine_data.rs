@@ -14,10 +14,10 @@ pub struct EngineData<M> {
 }
 
 impl<M> EngineData<M> {
-    /// Creates the data of the next guest on this thread.
-    pub fn new(data: StoreData<M>) -> Self {
+    pub fn new(mut data: StoreData<M>) -> Self {
         let bytes_max = streamed_bytes_max(&data.run.world_start.settings, &data.run.limits);
-        Self { data, stream: OutputStream::of_next_guest(bytes_max) }
+        let stream = data.run.listener.take().map(|it| OutputStream::new(it, bytes_max));
+        Self { data, stream }
     }
 
     /// Streams new output to the listener.

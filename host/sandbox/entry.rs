@@ -33,7 +33,6 @@ pub fn serve_if_child() -> io::Result<&'static Path> {
 }
 
 /// Calls `serve` and exits, if the first argument of this process is `name`.
-#[doc(hidden)]
 pub fn serve_subcommand(name: &str, serve: fn() -> io::Result<()>) {
     if env::args_os().nth(1).is_none_or(|first| first != name) {
         return;

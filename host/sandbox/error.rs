@@ -5,7 +5,6 @@ use std::process::ExitStatus;
 
 use compute_meter::MeterError;
 
-use super::timeout_log;
 use super::worker::StartError;
 use compute_world::gate::LongestFunction;
 use compute_world::interrupt::{ClaimedAmount, HostFailure, InputError};
@@ -86,10 +85,16 @@ pub enum SandboxError {
     AssetChanged(String),
     /// The time of [`RunControl::deadline`](crate::RunControl::deadline) has passed.
     #[error("the run reached its time limit; {TIME}")]
-    Deadline,
+    Deadline {
+        /// The end of the guest's log.
+        log: Vec<u8>,
+    },
     /// [`RunControl::is_cancelled`](crate::RunControl::is_cancelled) was set.
     #[error("the run was cancelled")]
-    Cancelled,
+    Cancelled {
+        /// The end of the guest's log.
+        log: Vec<u8>,
+    },
     /// Only for a run that is checked against a claim.
     #[error("the run used more {0} than its claim states")]
     BeyondClaim(ClaimedAmount),
@@ -102,14 +107,19 @@ impl From<HostFailure> for SandboxError {
             HostFailure::MemoryLimitTooHigh(bytes) => Self::MemoryLimitTooHigh(bytes),
             HostFailure::Input(error) => Self::Input(error),
             HostFailure::HostMemory => Self::HostMemory,
-            HostFailure::Deadline { log } => Self::Deadline.with_log(log),
-            HostFailure::Cancelled { log } => Self::Cancelled.with_log(log),
+            HostFailure::Deadline { log } => Self::Deadline { log },
+            HostFailure::Cancelled { log } => Self::Cancelled { log },
             HostFailure::BeyondClaim(amount) => Self::BeyondClaim(amount),
         }
     }
 }
 
 impl SandboxError {
+    /// The error of a run that has reached its deadline without a log.
+    pub const DEADLINE: Self = Self::Deadline { log: Vec::new() };
+    /// The error of a run that was cancelled without a log.
+    pub const CANCELLED: Self = Self::Cancelled { log: Vec::new() };
+
     /// Returns the stable name of the error, for programs.
     pub const fn code(&self) -> &'static str {
         match self {
@@ -119,8 +129,8 @@ impl SandboxError {
             Self::HostMemory | Self::CodeMemory(_) => "host_memory",
             Self::MemoryLimitTooHigh(_) => "memory_limit_too_high",
             Self::AssetChanged(_) => "asset_changed",
-            Self::Deadline => "deadline",
-            Self::Cancelled => "cancelled",
+            Self::Deadline { .. } => "deadline",
+            Self::Cancelled { .. } => "cancelled",
             Self::BeyondClaim(_) => "beyond_claim",
             Self::Engine(_)
             | Self::AddressSpace { .. }
@@ -128,12 +138,6 @@ impl SandboxError {
             | Self::Meter(_)
             | Self::Input(_) => "sandbox",
         }
-    }
-
-    /// Keeps the log of a run that ends early for its caller.
-    pub(super) fn with_log(self, log: Vec<u8>) -> Self {
-        timeout_log::keep(log);
-        self
     }
 
     pub(super) fn engine(error: wasmtime::Error) -> Self {

@@ -55,8 +55,6 @@ mod tar_tree;
 pub mod worker;
 // Names of functions, as their source has them.
 mod demangle;
-// The log of a run that reached its time limit.
-mod timeout_log;
 // Errors of the host.
 mod error;
 // Huge pages for the memory of guests.
@@ -107,8 +105,8 @@ pub use compute_meter as meter;
 /// Limits of a run, and its usage.
 pub use compute_world::limits;
 
-pub use self::streaming::{OutputListener, STREAMED_BYTES_MAX};
-pub use compute_world::asset::{Asset, SharedBytes};
+pub use self::streaming::STREAMED_BYTES_MAX;
+pub use compute_world::asset::{Asset, SharedBytes, root_tree_of};
 pub use compute_world::component::ComponentSummary;
 pub use compute_world::decoder_run::DecoderResources;
 pub use compute_world::format::{ModuleFormat, NotAModule, format_of};
@@ -118,22 +116,17 @@ pub use compute_world::gate::{
     Position, ProgramKind, Refusal, Rule,
 };
 pub use compute_world::input::Input;
-#[doc(hidden)]
 pub use compute_world::interrupt::{ClaimedAmount, InputError};
-pub use compute_world::invocation::Invocation;
+pub use compute_world::invocation::{Invocation, OutputListener};
 pub use compute_world::limits::HELD_BYTES_MAX;
 pub use compute_world::outcome::{Outcome, Trap};
 pub use compute_world::remarks::remark_on;
 pub use compute_world::run::Execution;
 pub use compute_world::trace::{Checkpoint, START as TRACED_START, Trace, TraceWindow, TracedCall};
 pub use compute_world::world::{
-    ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, NotAnOutput, OutputSource,
-    ROOT_TREE, SCRIPT_ASSET, SeedAndTime, WorldSettings, WorldStart, WorldVersion, is_asset_name,
-    is_file_name, read_archive,
-};
-#[doc(hidden)]
-pub use compute_world::world::{
-    DEFAULT_INPUT_NAME, has_input_alias, is_input_name, without_input_alias,
+    ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, DEFAULT_INPUT_NAME, EncodedWorld,
+    JobInput, NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, SeedAndTime, StdinAccess,
+    WorldSettings, WorldStart, WorldVersion, is_asset_name, is_file_name, read_archive,
 };
 
 pub use self::compiler::{
@@ -155,14 +148,12 @@ pub use self::threads::{GUEST_STACK_BYTES, enter_guest_pool, with_guest_stack};
 pub use self::worker::confine::{Confinement, deny_changes};
 
 /// The parts by which the node examines a guest for its author.
-#[doc(hidden)]
 pub mod examine {
     pub use super::demangle::demangle;
     pub use super::engine::prepare_pools;
     pub use super::probed::{PROBE_MEMORY, ProbeEngine, ProbedProgram};
     pub use super::reference::ReferenceRuns;
     pub use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotMemory, snapshot_file};
-    pub use super::timeout_log::with_timeout_log;
     pub use compute_world::component::{adapter_end, adapter_memory_end};
     pub use compute_world::gate::{SectionBytes, functions};
     pub use compute_world::remarks::UNKEPT_FILES;
@@ -171,7 +162,6 @@ pub mod examine {
 }
 
 /// Libraries, and the drivers that are linked with them.
-#[doc(hidden)]
 pub mod library {
     pub use super::compiler::{LinkOrder, NotLinked};
     pub use compute_world::component::library::{
@@ -180,14 +170,13 @@ pub mod library {
 }
 
 /// The world of a process, and the output `changes`.
-#[doc(hidden)]
 pub mod process {
     pub use super::streaming::streamed_bytes_max;
     pub use compute_world::streams::{SeparateStreams, StandardStream, take_frame};
     pub use compute_world::wasi::changes::{
         LINKS, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, WRITTEN,
     };
-    pub use compute_world::world::{NODES_MAX, PROCESS_ASSETS, STANDARD_INPUT, WITHHELD_INPUT};
+    pub use compute_world::world::{NODES_MAX, PROCESS_ASSETS};
 }
 
 /// The ways to raise the limits of a run, for messages.

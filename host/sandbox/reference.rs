@@ -105,7 +105,6 @@ impl ReferenceEngine {
     }
 
     /// Does the same for an engine that records the stack of a failed guest. wasmi records none.
-    #[doc(hidden)]
     pub fn with_backtraces(engine: EngineKind, threads: usize) -> Result<Self, SandboxError> {
         Self::build(engine, threads, Backtraces::Recorded)
     }
@@ -156,7 +155,6 @@ impl ReferenceEngine {
 
     /// Creates an engine for the same code, whose instances begin faster but take no snapshot.
     /// Returns `None` for an interpreter, and if the address space is too small.
-    #[doc(hidden)]
     pub fn with_pool(&self) -> Option<Self> {
         let BuiltEngine::Compiler(engine) = &self.0 else { return None };
         Some(Self(BuiltEngine::Compiler(Arc::new(engine.with_pool().ok()?))))
@@ -222,7 +220,6 @@ impl Reference {
     }
 
     /// Returns whether a run can begin from the snapshot of another.
-    #[doc(hidden)]
     pub fn allows_snapshots(&self) -> bool {
         matches!(&self.0, CompiledFor::Compiler(_, program) if program.exports_whole_state())
     }

@@ -11,7 +11,6 @@ use super::guest_engine::{GuestEngine, LoadedProgram};
 use super::isolation::{CodeFile, Isolation, WorkerPool};
 use super::mapped::without_changes;
 use super::native::NativeCode;
-use super::streaming::{OutputListener, with_listener};
 use super::threads::with_guest_stack;
 use crate::digest::Digest;
 use compute_world::gate::{Admitted, GateLimits};
@@ -159,34 +158,17 @@ impl Sandbox {
     pub fn run(
         &self,
         program: &Program,
-        invocation: Invocation,
-    ) -> Result<Execution, SandboxError> {
-        self.run_streaming(program, invocation, None)
-    }
-
-    /// Runs `program` like [`Sandbox::run`]. `listener` receives the first [`STREAMED_BYTES_MAX`]
-    /// bytes of its standard output while the guest writes them.
-    ///
-    /// [`STREAMED_BYTES_MAX`]: crate::STREAMED_BYTES_MAX
-    ///
-    /// # Errors
-    ///
-    /// The same as for [`Sandbox::run`].
-    pub fn run_streaming(
-        &self,
-        program: &Program,
         mut invocation: Invocation,
-        listener: Option<OutputListener>,
     ) -> Result<Execution, SandboxError> {
         match &program.0 {
             ProgramPlace::Loaded(program) => {
                 let assets = invocation.assets.iter().map(without_changes);
                 invocation.assets = assets.collect::<Result<_, _>>()?;
-                let run = || with_listener(listener, || self.0.run(program, invocation));
+                let run = || self.0.run(program, invocation);
                 Ok(with_guest_stack(run).map_err(SandboxError::Thread)??.into_execution())
             }
             ProgramPlace::Isolated { pool, code, module } => {
-                let ran = pool.run(code, *module, invocation, listener.as_ref());
+                let ran = pool.run(code, *module, invocation);
                 code.check().and(ran)
             }
         }

@@ -29,7 +29,7 @@ use compute_world::invocation::Invocation;
 use compute_world::limits::Limits;
 use compute_world::remarks::{MetLimits, SnapshotObstacle};
 use compute_world::run::{GuestEnd, MemoryLimiter, StoreData};
-use compute_world::world::{DEFAULT_INPUT_NAME, SCRIPT_ASSET, SeedAndTime, World, WorldSettings};
+use compute_world::world::{DEFAULT_INPUT_NAME, JobInput, SeedAndTime, World, WorldSettings};
 
 /// Largest memory of a guest whose state is kept, in bytes.
 pub const SNAPSHOT_BYTES_MAX: u64 = Limits::MEMORY_BYTES_MAX;
@@ -49,8 +49,8 @@ const NOTED_GAS_MIN: u64 = 100 * QUANTUM;
 #[derive(Clone, PartialEq, Eq)]
 pub struct SnapshotKey {
     args: Arc<[u8]>,
-    /// `None` for the script.
-    assets: Vec<Option<Digest>>,
+    /// The name of each asset, and its digest unless it is the script.
+    assets: Vec<(Option<String>, Option<Digest>)>,
     /// Without the name of the input, unless that is the default or selects another world. What is
     /// unpinned is zero.
     settings: Arc<WorldSettings>,
@@ -60,12 +60,12 @@ pub struct SnapshotKey {
 
 impl SnapshotKey {
     pub fn of(invocation: &Invocation) -> Self {
-        let script = invocation.world.settings.asset_names.iter().position(|it| it == SCRIPT_ASSET);
-        let digest =
-            |(index, asset): (usize, &Asset)| (Some(index) != script).then(|| asset.digest());
+        let key_of = |asset: &Asset| {
+            (asset.name().map(str::to_owned), (!asset.is_script()).then(|| asset.digest()))
+        };
         let mut settings = invocation.world.settings.clone();
-        if settings.input_name != DEFAULT_INPUT_NAME && !settings.is_process() {
-            Arc::make_mut(&mut settings).input_name.clear();
+        if matches!(&settings.input, JobInput::File { name, .. } if name != DEFAULT_INPUT_NAME) {
+            Arc::make_mut(&mut settings).input = settings.input.renamed("");
         }
         let unpinned = invocation.world.unpinned;
         if !unpinned.is_empty() {
@@ -73,7 +73,7 @@ impl SnapshotKey {
         }
         Self {
             args: invocation.args.clone(),
-            assets: invocation.assets.iter().enumerate().map(digest).collect(),
+            assets: invocation.assets.iter().map(key_of).collect(),
             settings,
             unpinned,
             limits: invocation.limits,
@@ -83,7 +83,7 @@ impl SnapshotKey {
     /// Returns what the guest has learned in `world` that differs among the runs of this key.
     fn obstacle_in(&self, world: &World) -> Option<SnapshotObstacle> {
         let has_read = world.has_read().and(self.unpinned);
-        if self.settings.input_name.is_empty() && world.knows_input_name {
+        if self.settings.input.name().is_empty() && world.knows_input_name {
             Some(SnapshotObstacle::InputName)
         } else if has_read.seed || world.knows_job() {
             Some(SnapshotObstacle::Random)
@@ -183,7 +183,7 @@ impl<'a> SnapshotProgram<'a> {
         if let Some(adopted) = self.snapshot.as_mut().filter(|snapshot| snapshot.key.is_none()) {
             adopted.key = Some(key.clone());
             if let Some(world) = &mut adopted.world {
-                world.attach(&invocation.world, &invocation.assets);
+                world.attach(&invocation.assets);
             }
         }
         let fits = |snapshot: &&Snapshot| snapshot.key.as_ref() == Some(&key);
@@ -264,6 +264,7 @@ impl Snapshot {
             double_sums: _,
             decoder,
             knows_script,
+            listener: _,
         } = run;
         let memory = guest.memory.data(&*guest.store);
         let gas = gas_meter.charged(MeterState::from_i64(guest.state));

@@ -4,11 +4,9 @@
 //! New output is found at the guest's next call, or when it gets more gas, which is within a
 //! millisecond. So a guest that writes byte by byte causes no flood, and other runs cost no more.
 
-use std::cell::Cell;
-use std::sync::Arc;
-
+use compute_world::invocation::OutputListener;
 use compute_world::limits::Limits;
-use compute_world::world::WorldSettings;
+use compute_world::world::{OutputSource, WorldSettings};
 
 /// Maximum bytes of a run that are streamed: a long text.
 pub const STREAMED_BYTES_MAX: usize = 1 << 20;
@@ -16,27 +14,10 @@ pub const STREAMED_BYTES_MAX: usize = 1 << 20;
 /// Returns the bytes of a run that are streamed. The output `changes` is streamed whole, as the
 /// transcript of both standard streams.
 pub fn streamed_bytes_max(world: &WorldSettings, limits: &Limits) -> usize {
-    match world.output.is_changes() {
-        true => usize::try_from(limits.output_bytes).unwrap_or(usize::MAX),
-        false => STREAMED_BYTES_MAX,
+    match world.output {
+        OutputSource::Changes => usize::try_from(limits.output_bytes).unwrap_or(usize::MAX),
+        _ => STREAMED_BYTES_MAX,
     }
-}
-
-/// Gets each new part of an output.
-pub type OutputListener = Arc<dyn Fn(&[u8]) + Send + Sync>;
-
-thread_local! {
-    /// The listener of the next guest on this thread.
-    static NEXT: Cell<Option<OutputListener>> = const { Cell::new(None) };
-}
-
-/// Runs a guest on the calling thread by `run`, and streams its output to `listener`.
-pub fn with_listener<T>(listener: Option<OutputListener>, run: impl FnOnce() -> T) -> T {
-    NEXT.set(listener);
-    let result = run();
-    // A run may end before its guest begins.
-    NEXT.set(None);
-    result
 }
 
 /// The output of a guest, as far as it was streamed.
@@ -47,9 +28,8 @@ pub struct OutputStream {
 }
 
 impl OutputStream {
-    /// Returns `None` if the next guest on this thread has no listener.
-    pub fn of_next_guest(bytes_max: usize) -> Option<Self> {
-        Some(Self { listener: NEXT.take()?, bytes: 0, bytes_max })
+    pub fn new(listener: OutputListener, bytes_max: usize) -> Self {
+        Self { listener, bytes: 0, bytes_max }
     }
 
     /// Passes on what is new in `output`.
@@ -64,6 +44,8 @@ impl OutputStream {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use parking_lot::Mutex;
 
     use super::*;
@@ -73,15 +55,12 @@ mod tests {
         let streamed = Arc::new(Mutex::new(Vec::new()));
         let all = streamed.clone();
         let listener: OutputListener = Arc::new(move |part: &[u8]| all.lock().push(part.to_vec()));
-        let output =
-            with_listener(Some(listener), || OutputStream::of_next_guest(STREAMED_BYTES_MAX));
-        let mut output = output.expect("a listener");
+        let mut output = OutputStream::new(listener, STREAMED_BYTES_MAX);
         for text in ["", "a", "a", "abc"] {
             output.flush(text.as_bytes());
         }
         output.flush(&vec![0; 2 * STREAMED_BYTES_MAX]);
         let lengths: Vec<usize> = streamed.lock().iter().map(Vec::len).collect();
         assert_eq!(lengths, [1, 2, STREAMED_BYTES_MAX - 3]);
-        assert!(OutputStream::of_next_guest(1).is_none(), "the listener had one guest");
     }
 }

@@ -22,6 +22,7 @@ use compute_base::digest::Digest;
 use compute_interface::problem::HttpProblem;
 use compute_jobs::job::{Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice};
 use compute_runner::{JobBacklog, RunAnswer, RunError, RunResult, WorkloadRunner};
+use compute_sandbox::JobInput;
 
 /// Name of the body of a request in messages.
 const INPUT_NAME: &str = "the input";
@@ -231,12 +232,11 @@ impl PartSteps for OrderSteps<'_> {
         };
         let mut settings =
             RunSettings { args: own.args, limits: own.limits, ..self.order.map.settings.clone() };
-        let names = &mut Arc::make_mut(&mut settings.world).asset_names;
         // Only the map step has the alias of its input.
-        names.truncate(settings.assets.len());
-        names.extend((names.len()..settings.assets.len()).map(|index| index.to_string()));
-        names.push(LENGTHS_ASSET.to_owned());
-        settings.assets.push(Asset::new(lengths));
+        if let JobInput::File { has_alias, .. } = &mut Arc::make_mut(&mut settings.world).input {
+            *has_alias = false;
+        }
+        settings.assets.push(Asset::new(lengths).named(LENGTHS_ASSET));
         self.run("the reduce step", JobSpec { workload, settings }, slice, None).await.map(Some)
     }
 

@@ -112,8 +112,8 @@ impl HandlerStore {
         let caller = &request.options.tenant;
         request.options.hides_environment = *caller != Tenant::OWNER && !owners.contains(caller);
         if let Some((root, owner)) = settings.root.zip(owners.first()) {
-            job.assets.push(self.roots.open(&self.of(owner, module).root(&root), &root)?);
-            world.asset_names.push(ROOT_TREE.to_owned());
+            let tree = self.roots.open(&self.of(owner, module).root(&root), &root)?;
+            job.assets.push(tree.named(ROOT_TREE));
         }
         Ok(())
     }

@@ -5,7 +5,6 @@
 
 pub mod schema;
 pub mod remedy;
-#[doc(hidden)]
 pub mod policy;
 mod modules;
 mod runs;

@@ -136,7 +136,7 @@ impl JobParts {
             let why = format!("the proof names the module {module}, and {unused}");
             return other(format!("{why}; {COMPARE_WITH_RESULTS}"));
         }
-        if first.world.settings().is_process() && self.options(first).has_script() {
+        if first.world.input().is_stdin() && self.options(first).has_script() {
             let remedy = "omit the script, and give its --dir, or `--asset NAME=FILE`";
             return other(format!("a script of `node exec` is one of the guest's files; {remedy}"));
         }
@@ -228,7 +228,7 @@ impl JobParts {
     pub(crate) fn wording<'a>(&'a self, evidence: &Evidence, of: &'a ClaimedJob) -> JobWording<'a> {
         let job = of.proof.job();
         let mut wording = self.with_runtime(job, self.args(evidence, of).ok().as_deref());
-        wording.environment = self.world(evidence, job).environment;
+        wording.environment = self.world(evidence, job, &mut []).environment;
         if let Some(script) = &self.given.script
             && let Some(asset) = self.opened.lock().get(script)
         {
@@ -418,7 +418,7 @@ impl JobParts {
     /// Returns the arguments that a command may have put before those of its user: the name of a
     /// process, or that of an invoked function.
     fn first_args(&self, job: &Job) -> Vec<String> {
-        if job.world.settings().is_process() {
+        if job.world.input().is_stdin() {
             let names = self.given.module_names.iter().filter_map(|path| path.file_name());
             return names.map(|name| name.to_string_lossy().into_owned()).collect();
         }
@@ -429,11 +429,17 @@ impl JobParts {
         Vec::from_iter(self.given.function.clone().or_else(linked))
     }
 
-    /// Returns the world of a job with the user's options. It may differ from the proof's.
-    pub(crate) fn world(&self, evidence: &Evidence, job: &Job) -> WorldSettings {
+    /// Returns the world of a job with the user's options. It may differ from the proof's. The
+    /// assets get their names.
+    pub(crate) fn world(
+        &self,
+        evidence: &Evidence,
+        job: &Job,
+        assets: &mut [Asset],
+    ) -> WorldSettings {
         let environment = self.find(evidence, &job.world.environment);
         let environment = environment.map(|text| text.bytes().to_vec()).unwrap_or_default();
-        let own = WorldSettings { environment, ..job.world.settings() };
+        let own = job.world.settings(environment, assets);
         let mut world = self.given.inputs.world.or(own.clone());
         if self.given.is_for_bill && Digest::of(&world.environment) != job.world.environment {
             world.environment = own.environment;
@@ -448,7 +454,7 @@ impl JobParts {
                 return Verdict::Unverifiable(why.into());
             }
             (ROOT_TREE, Some((runtime, _)), _) => format!("`node module get {runtime}` fetches it"),
-            (ROOT_TREE, None, _) if job.world.settings().is_process() => {
+            (ROOT_TREE, None, _) if job.world.input().is_stdin() => {
                 "these are the directories of `node exec`; name them by the same --dir".into()
             }
             (ROOT_TREE, None, _) => "these are the program's files; name them by --root".into(),
@@ -473,11 +479,12 @@ impl JobParts {
         let asset = |(name, digest)| {
             self.find(evidence, &digest).ok_or_else(|| self.missing_asset(job, name))
         };
+        let mut assets = assets_of(job).map(asset).collect::<Result<Vec<_>, _>>()?;
         Ok(RunSettings {
-            assets: assets_of(job).map(asset).collect::<Result<_, _>>()?,
             args: self.args(evidence, claimed)?.into(),
             limits: self.given.inputs.limits.limits_or(limits_of(job.limits, self.limits)),
-            world: self.world(evidence, job).into(),
+            world: self.world(evidence, job, &mut assets).into(),
+            assets,
         })
     }
 

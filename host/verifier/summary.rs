@@ -18,7 +18,7 @@ use compute_base::text::short_list;
 use compute_files::inputs::InputFile;
 use compute_interface::figures::counted;
 use compute_layout::paths::normal_name;
-use compute_sandbox::{DEFAULT_INPUT_NAME, has_input_alias};
+use compute_sandbox::DEFAULT_INPUT_NAME;
 
 /// Most names in a list, and most jobs and signers.
 const NAMED_MAX: usize = 10;
@@ -97,7 +97,7 @@ impl VerifySummary {
             let mut texts: Vec<_> = steps.iter().take(NAMED_MAX).map(describe_program).collect();
             if let Some((text, first)) = texts.first_mut().zip(evidence.jobs.first()) {
                 let world = &first.proof.job().world;
-                if has_input_alias(&world.asset_names) && !has_own_name(evidence, first) {
+                if world.input().has_alias() && !has_own_name(evidence, first) {
                     *text += &format!(", input seen as `{}`", world.input_name);
                 }
             }
@@ -217,7 +217,7 @@ fn job_id(evidence: &Evidence) -> Digest {
         let mut job = claimed.proof.job().clone();
         if has_own_name(evidence, claimed) {
             // Without the alias, only a file that ran alone had its own name.
-            let has_alias = has_input_alias(&job.world.asset_names);
+            let has_alias = job.world.input().has_alias();
             job.world.input_name = if has_alias { "" } else { DEFAULT_INPUT_NAME }.to_owned();
         }
         if matches!(evidence.kind, EvidenceKind::Response) {

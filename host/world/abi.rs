@@ -14,13 +14,13 @@ use super::gas_meter::GasMeter;
 pub use super::host_return::HostReturn;
 use super::input::ChargedInput;
 use super::interrupt::{ClaimedAmount, HostInterrupt};
-use super::invocation::Invocation;
+use super::invocation::{Invocation, OutputListener};
 use super::memory::{GuestMemory, pieces};
 use super::outcome::Outcome;
 use super::remarks::MetLimits;
 use super::streams::StandardStream;
 use super::trace::Tracer;
-use super::world::{OutputSource, SCRIPT_ASSET, WITHHELD_INPUT, World, WorldStart};
+use super::world::{OutputSource, World, WorldStart};
 use crate::digest::{Digest, Hasher};
 use crate::limits::Limits;
 use compute_matmul::convolution::ConvolutionOutputs;
@@ -49,8 +49,10 @@ pub struct HostState {
     pub convolution: ConvolutionOutputs,
     pub double_sums: DoubleSums,
     pub decoder: Option<Box<DecoderRun>>,
-    /// Whether the guest has read the asset [`SCRIPT_ASSET`], or its length.
+    /// Whether the guest has read the script of a runtime, or its length.
     pub knows_script: bool,
+    /// An engine that streams the output takes this.
+    pub listener: Option<OutputListener>,
 }
 
 /// Bytes that a hash over the input reads at a time. They and its state fit in a level-1 cache.
@@ -58,7 +60,8 @@ const HASH_PIECE_BYTES: usize = 16 * 1024;
 
 impl HostState {
     pub fn new(invocation: Invocation) -> Self {
-        let Invocation { input, args, assets, limits, world, control, trace, .. } = invocation;
+        let Invocation { input, args, assets, limits, world, control, trace, listener, .. } =
+            invocation;
         Self {
             input: ChargedInput::new(input),
             args,
@@ -77,14 +80,15 @@ impl HostState {
             double_sums: DoubleSums::default(),
             decoder: None,
             knows_script: false,
+            listener,
         }
     }
 
     /// Returns the length of an asset, which the guest then knows.
     pub(crate) fn asset_len(&mut self, index: usize) -> Option<u64> {
-        let name = self.world_start.settings.asset_names.get(index);
-        self.knows_script |= name.is_some_and(|name| name == SCRIPT_ASSET);
-        self.assets.get(index).map(|asset| asset.bytes().len() as u64)
+        let asset = self.assets.get(index)?;
+        self.knows_script |= asset.is_script();
+        Some(asset.bytes().len() as u64)
     }
 
     /// Returns the arguments without the name of the program, with which those of a process begin.
@@ -120,7 +124,7 @@ impl HostState {
         let result = function(&mut call);
         let state = call.state;
         if self.input.is_known()
-            && self.world_start.settings.input_name == WITHHELD_INPUT
+            && self.world_start.settings.input.is_withheld()
             && matches!(result, Ok(_) | Err(HostInterrupt::Guest(_)))
         {
             return Err(Outcome::InputRange.into());
@@ -194,7 +198,7 @@ impl HostState {
 
     /// Returns the gas of a guest that has returned `code` or exited with it, and takes its output.
     pub fn finish(&mut self, code: i32, state: MeterState) -> HostResult<u64> {
-        if self.world_start.settings.output.is_changes() {
+        if self.world_start.settings.output == OutputSource::Changes {
             return self.finish_with_changes(state);
         }
         let state = self.take_output(code, state)?;
@@ -314,7 +318,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn output_write(&mut self, ptr: u32, len: u32) -> HostResult<()> {
         self.charge_gas(output_gas(len.into()))?;
         let source = self.memory.part(ptr, len.into())?;
-        if self.run.world_start.settings.output.is_changes() {
+        if self.run.world_start.settings.output == OutputSource::Changes {
             return self.append_to_stream(StandardStream::Output, source);
         }
         if self.run.world_start.settings.output != OutputSource::Stdout {

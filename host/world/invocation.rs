@@ -9,6 +9,9 @@ use super::trace::TraceWindow;
 use super::world::WorldStart;
 use crate::limits::Limits;
 
+/// Gets each new part of an output.
+pub type OutputListener = Arc<dyn Fn(&[u8]) + Send + Sync>;
+
 /// The input, arguments, assets and limits of one run.
 pub struct Invocation {
     /// Bytes that the guest reads by `input_read`.
@@ -29,6 +32,8 @@ pub struct Invocation {
     pub tenant: Arc<str>,
     /// Whether a worker may begin the run from a snapshot of another one, with the same result.
     pub may_use_snapshot: bool,
+    /// Receives the beginning of standard output while the guest writes it.
+    pub listener: Option<OutputListener>,
 }
 
 impl Invocation {
@@ -45,6 +50,7 @@ impl Invocation {
             trace: None,
             tenant: Arc::default(),
             may_use_snapshot: true,
+            listener: None,
         }
     }
 }

@@ -13,7 +13,7 @@
 //!    bind them: `host/sandbox/link.rs`, `host/sandbox/wasmi.rs`, `javascript/src/imports.rs`.
 //! 4. [`StoreData::conclude`](run::StoreData::conclude) makes the result of the run from its end.
 
-pub use compute_primitives::{digest, limits, outcome};
+pub use compute_primitives::{asset, digest, limits, outcome};
 
 // Reasons why the host ends a run early.
 pub mod interrupt;
@@ -33,8 +33,6 @@ pub mod decoder_run;
 pub mod gas_meter;
 // The guest's memory, as host functions use it.
 pub mod memory;
-// Blobs that a guest reads by their indices.
-pub mod asset;
 // Input, and the price of reading it.
 pub mod input;
 // The standard streams as one transcript.

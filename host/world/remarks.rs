@@ -4,6 +4,7 @@
 use compute_meter::STACK_BYTES;
 use serde::{Deserialize, Serialize};
 
+use super::asset::Asset;
 use super::outcome::Outcome;
 use super::remedies::{GAS, LOG, MEMORY, OUTPUT};
 use super::world::{DESCRIPTORS_MAX, FILE_BYTES_MAX, NODES_MAX, OutputSource, ScratchLoss, World};
@@ -96,15 +97,15 @@ pub fn remark_on(outcome: Outcome, limits: &Limits) -> Option<String> {
 }
 
 /// Returns the line about the written files that a run loses.
-pub(crate) fn on_unkept_files(world: &World, outcome: Outcome) -> Option<String> {
+pub(crate) fn on_unkept_files(world: &World, assets: &[Asset], outcome: Outcome) -> Option<String> {
     match outcome {
-        _ if world.start.settings.output.is_changes() => return None,
+        _ if world.start.settings.output == OutputSource::Changes => return None,
         Outcome::Done => {}
         // A checker writes its report, and exits with 1. A tree may just be incomplete.
         Outcome::Failed(_) if world.start.settings.output != OutputSource::Tree => {}
         _ => return None,
     }
-    let mut paths = world.unkept_files(UNKEPT_MAX + 1);
+    let mut paths = world.unkept_files(assets, UNKEPT_MAX + 1);
     let first = paths.first()?;
     let remedy = if paths.len() > 1 && paths.iter().all(|path| path.starts_with("/out/")) {
         "`--output-from tree` keeps all of /out".to_owned()

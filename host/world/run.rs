@@ -11,7 +11,7 @@ use super::invocation::Invocation;
 use super::outcome::{Outcome, Trap};
 use super::remarks::{self, MetLimits};
 use super::trace::{Trace, Tracer};
-use super::world::{SeedAndTime, World};
+use super::world::{OutputSource, SeedAndTime, World};
 use crate::digest::Digest;
 use crate::limits::{Limits, TABLE_GROWTH_MAX, Usage};
 
@@ -48,12 +48,23 @@ pub struct MeteredFrame {
 
 impl GuestEnd {
     fn new(outcome: Outcome, run: HostState, usage: Usage) -> Self {
-        let HostState { committed, output, mut log, tracer, limits, met, world, gas_meter, .. } =
-            run;
+        let HostState {
+            committed,
+            output,
+            mut log,
+            tracer,
+            limits,
+            met,
+            world,
+            gas_meter,
+            assets,
+            ..
+        } = run;
         let mut unkept = None;
         // The remark on a missing output names the same files.
         if gas_meter.names_calls() && met.written.is_none() {
-            unkept = world.as_ref().and_then(|world| remarks::on_unkept_files(world, outcome));
+            unkept =
+                world.as_ref().and_then(|world| remarks::on_unkept_files(world, &assets, outcome));
         }
         remarks::append(&mut log, outcome, &limits, &met, unkept);
         let trace = tracer.map(Tracer::finish);
@@ -164,7 +175,7 @@ impl<M> StoreData<M> {
     /// Returns the result of a run that returned a code and used so much gas, or was interrupted.
     fn end(mut self, end: Result<(i32, u64), HostInterrupt>) -> Result<GuestEnd, HostFailure> {
         let is_stopped = matches!(end, Err(HostInterrupt::Guest(_)));
-        if is_stopped && self.run.world_start.settings.output.is_changes() {
+        if is_stopped && self.run.world_start.settings.output == OutputSource::Changes {
             self.run.keep_only_streams().map_err(|_| HostFailure::HostMemory)?;
         }
         let (outcome, gas) = match end {

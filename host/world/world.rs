@@ -25,15 +25,15 @@ pub(crate) use self::file_bytes::FileBytes;
 pub use self::file_time::FileTime;
 pub use self::scratch::ScratchLoss;
 pub use self::tree::{Content, FILE_BYTES_MAX, Files, NODES_MAX, ROOT};
+pub use compute_primitives::encoded_world::EncodedWorld;
 pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
 pub use compute_primitives::settings::{
-    DEFAULT_INPUT_NAME, NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, STANDARD_INPUT,
-    SeedAndTime, WITHHELD_INPUT, WorldSettings, has_input_alias, is_asset_name, is_file_name,
-    is_input_name, without_input_alias,
+    DEFAULT_INPUT_NAME, JobInput, NotAnOutput, OutputSource, ROOT_TREE, SCRIPT_ASSET, SeedAndTime,
+    StdinAccess, WorldSettings, is_asset_name, is_file_name,
 };
 pub use compute_primitives::version::WorldVersion;
 
-use crate::asset::Asset;
+use crate::asset::{Asset, root_tree_of};
 use crate::digest::Digest;
 use crate::streams::StandardStream;
 
@@ -64,17 +64,10 @@ pub struct WorldStart {
     /// The digest of the job, which [`WorldSettings::seed`] replaces.
     pub random_key: Option<Digest>,
     /// The settings that are new for each run, so that no snapshot may depend on them.
-    #[doc(hidden)]
     pub unpinned: SeedAndTime,
 }
 
 impl WorldStart {
-    /// Returns the root tree among the assets of the job.
-    #[doc(hidden)]
-    pub fn root_among<'a>(&self, assets: &'a [Asset]) -> Option<&'a Asset> {
-        assets.get(self.settings.asset_names.iter().position(|name| name == ROOT_TREE)?)
-    }
-
     /// Returns the random bytes of the run.
     fn random(&self) -> blake3::OutputReader {
         let key = match (self.settings.seed, self.random_key) {
@@ -88,7 +81,7 @@ impl WorldStart {
 /// Returns the absolute path of the file or directory that is the output.
 pub fn output_path(output: &OutputSource) -> Option<String> {
     match output {
-        OutputSource::Stdout => None,
+        OutputSource::Stdout | OutputSource::Changes => None,
         OutputSource::Tree => Some("/out".to_owned()),
         OutputSource::File(path) if path.starts_with('/') => Some(path.clone()),
         OutputSource::File(name) => Some(format!("/out/{name}")),
@@ -136,7 +129,7 @@ pub struct World {
 }
 
 impl World {
-    pub fn new(start: WorldStart, assets: usize) -> Self {
+    pub fn new(start: WorldStart, assets: &[Asset]) -> Self {
         let now = FileTime::START;
         let mut world = Self {
             files: Files::new(now),
@@ -176,11 +169,10 @@ impl World {
     }
 
     /// Returns the paths of at most `paths_max` written files that are not in the output.
-    pub(crate) fn unkept_files(&self, paths_max: usize) -> Vec<String> {
-        let settings = &self.start.settings;
-        let output = output_path(&settings.output);
+    pub(crate) fn unkept_files(&self, assets: &[Asset], paths_max: usize) -> Vec<String> {
+        let output = output_path(&self.start.settings.output);
         // A runtime has caches outside of `/out`, and names the script's files there itself.
-        let is_runtime = settings.asset_names.iter().any(|name| name == SCRIPT_ASSET);
+        let is_runtime = assets.iter().any(Asset::is_script);
         self.files.written_except(paths_max, |path| {
             let is_scratch = path == "/tmp" || path.ends_with("/__pycache__");
             let is_runtimes = is_runtime && path.split('/').nth(1) != Some("out");
@@ -194,11 +186,11 @@ impl World {
     #[must_use]
     pub fn of_job(&self, start: WorldStart) -> Self {
         let mut world = Self { start, random: None, ..self.clone() };
-        if !world.start.settings.is_process()
+        if let JobInput::File { name, .. } = &world.start.settings.input
             && let Content::Directory(directory) =
                 &mut world.files.node_mut(INPUT_DIRECTORY).content
         {
-            directory.rename_first(world.start.settings.input_name.as_bytes());
+            directory.rename_first(name.as_bytes());
         }
         world
     }
@@ -210,20 +202,27 @@ impl World {
     }
 
     /// Gives a deserialized world the root tree among the assets of its job.
-    pub fn attach(&mut self, start: &WorldStart, assets: &[Asset]) {
-        if let Some(root) = start.root_among(assets) {
+    pub fn attach(&mut self, assets: &[Asset]) {
+        if let Some(root) = root_tree_of(assets) {
             self.files.attach(root.bytes());
         }
     }
 
     /// Creates the first files and descriptors.
-    fn fill(&mut self, assets: usize, now: FileTime) -> Result<(), Errno> {
-        let input = match self.start.settings.is_process() {
-            true => self.files.create_stream(Content::Input, now),
-            false => self.add_directories(assets, now)?,
+    fn fill(&mut self, assets: &[Asset], now: FileTime) -> Result<(), Errno> {
+        let input = match &self.start.settings.clone().input {
+            JobInput::Stdin(_) => self.files.create_stream(Content::Input, now),
+            JobInput::File { name, has_alias } => {
+                let [input, out] = self.add_directories(name, assets, now)?;
+                if *has_alias {
+                    self.add_aliases(name, input, out, now)?;
+                }
+                self.files.make_read_only(INPUT_DIRECTORY);
+                input
+            }
         };
         let streams = match &self.start.settings.output {
-            source if source.is_changes() => {
+            OutputSource::Changes => {
                 [StandardStream::Output, StandardStream::Error].map(Content::Pipe)
             }
             OutputSource::Stdout => [Content::Output, Content::Log],
@@ -241,39 +240,41 @@ impl World {
         Ok(())
     }
 
-    /// Adds `/in`, `/assets`, `/out` and `/tmp`, and returns the input.
-    fn add_directories(&mut self, assets: usize, now: FileTime) -> Result<Inode, Errno> {
-        let settings = self.start.settings.clone();
+    /// Adds `/in`, `/assets`, `/out` and `/tmp`. Returns the input, and `/out`.
+    fn add_directories(
+        &mut self,
+        input_name: &str,
+        assets: &[Asset],
+        now: FileTime,
+    ) -> Result<[Inode; 2], Errno> {
         let directory = self.files.create_directory(ROOT, b"in", now)?;
-        let input =
-            self.files.create(directory, settings.input_name.as_bytes(), Content::Input, now)?;
+        let input = self.files.create(directory, input_name.as_bytes(), Content::Input, now)?;
         self.add_assets("assets", assets, now)?;
         let out = self.files.create_directory(ROOT, b"out", now)?;
         self.files.create_directory(ROOT, b"tmp", now)?;
-        if has_input_alias(&settings.asset_names) {
-            self.add_aliases(input, out, now)?;
-        }
-        self.files.make_read_only(INPUT_DIRECTORY);
-        Ok(input)
+        Ok([input, out])
     }
 
-    fn add_assets(&mut self, name: &str, assets: usize, now: FileTime) -> Result<(), Errno> {
+    fn add_assets(&mut self, name: &str, assets: &[Asset], now: FileTime) -> Result<(), Errno> {
         let directory = self.files.create_directory(ROOT, name.as_bytes(), now)?;
-        for index in 0..assets {
-            let number = index.to_string();
-            let name = self.start.settings.asset_names.get(index).unwrap_or(&number);
-            if name != ROOT_TREE {
-                let _ = self.files.create(directory, name.as_bytes(), Content::Asset(index), now);
-            }
+        for (index, asset) in assets.iter().enumerate().filter(|(_, it)| !it.is_root_tree()) {
+            let name = asset.file_name(index);
+            let _ = self.files.create(directory, name.as_bytes(), Content::Asset(index), now);
         }
         self.files.make_read_only(directory);
         Ok(())
     }
 
     /// Adds `/in/slice`, and the link to it that a runtime creates in `/out` for a listed input.
-    fn add_aliases(&mut self, input: Inode, out: Inode, now: FileTime) -> Result<(), Errno> {
+    fn add_aliases(
+        &mut self,
+        input_name: &str,
+        input: Inode,
+        out: Inode,
+        now: FileTime,
+    ) -> Result<(), Errno> {
         let name = DEFAULT_INPUT_NAME.as_bytes();
-        if self.start.settings.input_name != DEFAULT_INPUT_NAME {
+        if input_name != DEFAULT_INPUT_NAME {
             self.files.link(INPUT_DIRECTORY, name, input, now)?;
             self.files.unlist(INPUT_DIRECTORY, name);
         }

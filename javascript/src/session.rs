@@ -6,7 +6,7 @@ use std::sync::Arc;
 use compute_layout::Verdict::{self, Agree, Disagree, NotComparable, Unverifiable};
 use compute_meter::{ATOMIC_TRAP, EXCEPTION, STARTS, start_gas};
 use compute_proof::{
-    Blob, Certificate, Claim, FoundResult, Job, SliceProof, likely_args, world_of,
+    Blob, Certificate, Claim, FoundResult, Job, JobWorld, SliceProof, likely_args, world_of,
 };
 use compute_world::asset::Asset;
 use compute_world::component;
@@ -129,14 +129,14 @@ impl Session {
             false => files.args,
         };
         let shown_args = String::from_utf8_lossy(&args).into_owned();
-        let settings = WorldSettings { environment: files.environment, ..job.world.settings() };
-        let assets: Vec<Asset> = files.assets.into_iter().map(Asset::new).collect();
+        let mut assets: Vec<Asset> = files.assets.into_iter().map(Asset::new).collect();
+        let settings = job.world.settings(files.environment, &mut assets);
         let input = Slice { digest: Digest::of(&slice), bytes: slice };
         let has = Job {
             module: Digest::of(&wasm),
             input: Blob { blake3: input.digest, bytes: input.len() },
             args: Digest::of(&args),
-            world: (&settings).into(),
+            world: JobWorld { environment: Digest::of(&settings.environment), ..job.world.clone() },
             assets: assets.iter().map(Asset::digest).collect(),
             ..job.clone()
         };

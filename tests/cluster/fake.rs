@@ -9,7 +9,7 @@ use compute_jobs::job::{RunRequest, RunSettings, Slice, Workload};
 use compute_proof::{Blob, Job, SliceProof, profile};
 use compute_runner::{Capacity, WorkloadRunner};
 use compute_sandbox::digest::Digest;
-use compute_sandbox::{Outcome, WorldSettings};
+use compute_sandbox::{EncodedWorld, Outcome};
 use futures_util::StreamExt as _;
 use serde_json::{Value, from_value, json};
 
@@ -161,16 +161,20 @@ impl GivenBatch {
         let contents: Vec<Blob> = from_value(field("contents")).unwrap();
         let input =
             contents.into_iter().find(|it| slice["input"] == it.blake3.to_string()).unwrap();
-        let mut world: WorldSettings = from_value(field("world")).unwrap();
+        let mut world: EncodedWorld = from_value(field("world")).unwrap();
         world.input_name = slice["input_name"].as_str().unwrap().to_owned();
         let limits = from_value(field("limits")).unwrap();
-        let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
+        let settings = RunSettings {
+            limits,
+            world: world.clone().decode(&mut []).into(),
+            ..RunSettings::default()
+        };
         let job = settings.job(
             field("workload").as_str().unwrap(),
             from_value(field("module")).unwrap(),
             input,
         );
         let (args, assets) = (from_value(field("args")), from_value(field("assets")));
-        Job { args: args.unwrap(), assets: assets.unwrap(), ..job }
+        Job { args: args.unwrap(), assets: assets.unwrap(), world: world.into(), ..job }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use async_nats::{ConnectOptions, Message};
 use compute_jobs::job::Workload;
-use compute_sandbox::WorldSettings;
+use compute_sandbox::EncodedWorld;
 use compute_sandbox::digest::Digest;
 use compute_sandbox::limits::Limits;
 use futures_util::StreamExt as _;
@@ -51,7 +51,7 @@ async fn a_member_asks_for_few_contents_at_once() {
     let batch = json!({
         "batch": 0, "from": "fake", "tenant": "anna", "workload": "transcode",
         "module": Workload::Transcode.digest(), "args": empty, "environment": empty, "assets": [],
-        "world": WorldSettings::default(), "limits": Limits::DEFAULT, "timeout_ms": null,
+        "world": EncodedWorld::default(), "limits": Limits::DEFAULT, "timeout_ms": null,
         "slices": digests.iter().enumerate().map(slice).collect::<Vec<_>>(),
         "contents": [{ "blake3": empty, "bytes": 0 }],
     });

@@ -110,7 +110,8 @@ fn an_output_is_streamed_while_its_guest_runs() {
         let streamed = parts.clone();
         let listener: OutputListener =
             Arc::new(move |part: &[u8]| streamed.lock().unwrap().push(part.to_vec()));
-        let ran = lab.sandbox.run_streaming(program, run_of(&slice), Some(listener)).unwrap();
+        let run = Invocation { listener: Some(listener), ..run_of(&slice) };
+        let ran = lab.sandbox.run(program, run).unwrap();
         assert!(ran.output == content);
         let parts = std::mem::take(&mut *parts.lock().unwrap());
         assert!(parts.len() >= 4 && parts.concat() == content, "{}", parts.len());
@@ -225,7 +226,7 @@ fn a_deadline_and_a_cancellation_reach_a_worker() {
     };
     let deadline = Some(Instant::now() + Duration::from_millis(20));
     let error = run(RunControl { deadline, ..RunControl::default() });
-    assert!(matches!(error, SandboxError::Deadline), "{error}");
+    assert!(matches!(error, SandboxError::Deadline { .. }), "{error}");
 
     let control = RunControl::default();
     let (is_cancelled, gas) = (control.is_cancelled.clone(), control.gas_granted.clone());
@@ -237,7 +238,7 @@ fn a_deadline_and_a_cancellation_reach_a_worker() {
             is_cancelled.store(true, Ordering::Relaxed);
         });
         let error = run(control.clone());
-        assert!(matches!(error, SandboxError::Cancelled), "{error}");
+        assert!(matches!(error, SandboxError::Cancelled { .. }), "{error}");
     });
     // The same worker serves the next run if the cancelled one was short.
     let next = Invocation { limits: Limits { gas: 1_000, ..Limits::DEFAULT }, ..run_of(&slice) };

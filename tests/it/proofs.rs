@@ -20,7 +20,7 @@ use compute_proof::{
 };
 use compute_sandbox::digest::Digest;
 use compute_sandbox::limits::Usage;
-use compute_sandbox::{Outcome, WorldSettings, WorldVersion};
+use compute_sandbox::{Outcome, WorldVersion};
 
 use crate::support::{Workplace, fixtures, root, with};
 
@@ -35,7 +35,7 @@ fn claim(outcome: Outcome) -> Claim {
         module: Digest::of(b"module"),
         input: Blob { blake3: Digest::of(b"a slice"), bytes: 7 },
         args: Digest::of(b""),
-        world: (&WorldSettings::default()).into(),
+        world: Default::default(),
         limits: JobLimits { gas: 100, memory_bytes: 65_536, output_bytes: 1000 },
         assets: if outcome.is_done() {
             vec![]

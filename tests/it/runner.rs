@@ -14,7 +14,7 @@ use compute_runner::{
     CacheSource, Capacity, ProofStore, RunAnswer, RunError, SourceCounts, WorkloadRunner,
 };
 use compute_sandbox::digest::Digest;
-use compute_sandbox::{Outcome, Sandbox, WorldSettings, WorldVersion};
+use compute_sandbox::{EncodedWorld, Outcome, Sandbox, WorldVersion};
 use proptest::prelude::*;
 use tokio::task::JoinSet;
 
@@ -351,12 +351,12 @@ async fn too_many_assets_are_refused() {
 
 #[tokio::test]
 async fn each_asset_has_a_name_of_its_own() {
-    let asset_names = vec!["a".to_owned(), "b".to_owned(), "a".to_owned()];
-    let world = WorldSettings { asset_names, ..WorldSettings::default() };
-    let request = with(transcode(b"x"), |request| request.job.settings.world = world.into());
-    let refused = runner().run(request.clone()).await;
-    assert!(matches!(refused, Err(RunError::Job(JobError::TooManyNames { .. }))), "{refused:?}");
-    let request = with(request, |request| request.job.settings.assets = vec![Asset::new(*b"a"); 3]);
+    let assets = ["a", "b", "a"].map(|name| Asset::new(*b"a").named(name));
+    let request = with(transcode(b"x"), |request| request.job.settings.assets = assets.into());
+    let asset_names = ["a", "b", "c", "d"].map(String::from).into();
+    let world = EncodedWorld { asset_names, ..EncodedWorld::default() };
+    let refused = request.job.settings.clone().decode_world(world);
+    assert_eq!(refused, Err(JobError::TooManyNames { names: 4, assets: 3 }));
     let refused = runner().run(request).await;
     assert!(matches!(refused, Err(RunError::Job(JobError::RepeatedName(_)))), "{refused:?}");
 }

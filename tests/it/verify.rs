@@ -420,7 +420,7 @@ fn deadline_and_cancellation_interrupt_long_host_calls() {
             let control = RunControl { deadline, ..RunControl::default() };
             let ended =
                 reference.run(Invocation { control, ..Invocation::new(Box::new(Long), limits) });
-            assert!(matches!(ended, Err(SandboxError::Deadline)), "{engine}: {ended:?}");
+            assert!(matches!(ended, Err(SandboxError::Deadline { .. })), "{engine}: {ended:?}");
 
             let control = RunControl::default();
             std::thread::scope(|scope| {
@@ -435,7 +435,10 @@ fn deadline_and_cancellation_interrupt_long_host_calls() {
                 }
                 control.is_cancelled.store(true, Ordering::Relaxed);
                 let ended = running.join().unwrap();
-                assert!(matches!(ended, Err(SandboxError::Cancelled)), "{engine}: {ended:?}");
+                assert!(
+                    matches!(ended, Err(SandboxError::Cancelled { .. })),
+                    "{engine}: {ended:?}"
+                );
             });
         }
     }

@@ -7,7 +7,7 @@ use compute_jobs::job::SliceId;
 use compute_proof::{Blob, Claim, Job, Observed, SliceProof, profile};
 use compute_sandbox::digest::Digest;
 use compute_sandbox::limits::{Limits, Usage};
-use compute_sandbox::{Execution, Outcome, WorldSettings};
+use compute_sandbox::{Execution, Outcome};
 
 /// A guest that outputs its slice, of up to one mebibyte.
 pub const COPY: &str = r#"(module
@@ -75,7 +75,7 @@ pub fn job(slice: &[u8]) -> Job {
         module: Digest::of(b"module"),
         input: Blob { blake3: Digest::of(slice), bytes: slice.len() as u64 },
         args: Digest::of(b""),
-        world: (&WorldSettings::default()).into(),
+        world: Default::default(),
         limits: Limits::DEFAULT.into(),
         assets: Vec::new(),
         profile: profile().digest(),

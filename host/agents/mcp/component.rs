@@ -12,8 +12,7 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::time::system_clock;
 use compute_jobs::job::{LimitsChoice, Pins};
-use compute_remote::of_module;
-use compute_runner::batch::BatchRequest;
+use compute_runner::batch::{BatchJob, GuestSource};
 use compute_sandbox::ComponentSummary;
 
 /// Longest name of a tool, with room for a number: providers of models accept 64 bytes.
@@ -87,9 +86,10 @@ impl ComponentTool {
         let slice = NamedTempFile::new()?;
         std::fs::write(&slice, serde_json::to_vec(&arguments)?)?;
         let args = Binary(self.function.clone().into_bytes());
-        let mut request = BatchRequest { args, limits, ..of_module(self.module, &self.name) };
-        request.unpinned = Pins::default().apply(&mut request.world, system_clock())?;
-        let result = run_on(client, self.name(), request, slice.path()).await?.result;
+        let job = BatchJob::new(GuestSource::Stored(self.module), &self.name);
+        let mut job = BatchJob { args, limits, ..job };
+        job.unpinned = Pins::default().apply(&mut job.world, system_clock())?;
+        let result = run_on(client, self.name(), job, slice.path()).await?.result;
         let shown = match result.outcome.is_done() {
             true => content::text(result.output.as_deref().unwrap_or_default()),
             false => content::text(result.reason().as_bytes()),

@@ -331,7 +331,6 @@ impl Database {
 
     /// Lets the next flush fail, like a faulty disk, for the tests of a store.
     #[cfg(debug_assertions)]
-    #[doc(hidden)]
     pub fn break_sync(&self) {
         self.end.lock().file = File::open("/dev/null").expect("Linux has this device");
     }

@@ -2,24 +2,22 @@
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use anyhow::{bail, ensure};
 
 use super::CompareArgs;
-use crate::program::ProgramLanguage;
-use crate::step::{JobStep, runtime_for};
-use crate::{guest, runtime};
-use compute_agents::Runtimes;
-use compute_agents::known::{PYTHON, QUICKJS};
+use crate::guest;
+use crate::program::{NamedProgram, ProgramLanguage};
+use crate::step::{JobStep, read_job};
 use compute_base::text::shell_word;
 use compute_compare::ComparedGuest;
 use compute_files::Spool;
 use compute_files::job_inputs::JobInputArgs;
-use compute_jobs::job::{Allowance, JobSpec, RunSettings, Workload, built_in};
+use compute_jobs::job::Workload;
 use compute_remote::Session;
 use compute_rerun::{GuestReader, NamedGuest, Verifier};
-use compute_sandbox::{OutputSource, ROOT_TREE};
+use compute_runner::batch::GuestSource;
+use compute_sandbox::OutputSource;
 
 impl CompareArgs {
     pub(super) fn compared_guests(
@@ -67,7 +65,8 @@ impl CompareArgs {
             if std::env::args_os().any(|arg| arg.as_encoded_bytes().starts_with(b"--data-dir")) {
                 options.push(("--data-dir", session.data_dir().into()));
             }
-            let (settings, timeout_ms) = job_of(&step, &guest, session)?;
+            let job = step.job(GuestSource::Stored(guest.digest), &guest.name, session)?;
+            let (settings, timeout_ms) = read_job(&job, guest.digest, session)?;
             let engine = match &self.engines {
                 Some(engines) => engines.0[0],
                 None => verifier.engine_for(&guest),
@@ -99,21 +98,12 @@ impl CompareArgs {
 
     fn step(&self, path: &Path, job: JobInputArgs, session: &Session) -> anyhow::Result<JobStep> {
         anyhow::ensure!(
-            !job.world.output.as_ref().is_some_and(OutputSource::is_changes),
+            job.world.output != Some(OutputSource::Changes),
             "`compare` always compares the changed files; omit `--output-from changes`"
         );
-        Ok(match ProgramLanguage::of(path) {
-            Some(ProgramLanguage::Python) => {
-                match runtime_for(path, &job, self.runtime.as_ref(), session)? {
-                    Some(runtime) => JobStep::of_runtime(runtime, path, job, OutputSource::Tree),
-                    None => JobStep::of_script(PYTHON, path, job),
-                }
-            }
-            Some(ProgramLanguage::JavaScript) => JobStep::of_script(QUICKJS, path, job),
-            _ => {
-                JobStep { driver: self.call.clone(), ..JobStep::of_module(Some(path.into()), job) }
-            }
-        })
+        let (program, runtime) = (NamedProgram::of(path), self.runtime.as_ref());
+        let step = JobStep::of_program(&program, job, runtime, OutputSource::Tree, session)?;
+        Ok(if program.is_script() { step } else { JobStep { driver: self.call.clone(), ..step } })
     }
 
     /// Returns the file's name, or its path if another guest has that name.
@@ -138,28 +128,5 @@ fn admit(
     {
         return Ok(("--workload", reader.guest_of_workload(&workload)?));
     }
-    let language = ProgramLanguage::of(path).unwrap_or(ProgramLanguage::WebAssembly);
-    Ok((language.option(), step.driver.admit(module, reader)?))
-}
-
-/// Returns the settings and the timeout of a guest.
-fn job_of(
-    step: &JobStep,
-    guest: &NamedGuest,
-    session: &Session,
-) -> anyhow::Result<(RunSettings, u64)> {
-    let config = session.node.config()?;
-    let default = match built_in(&guest.digest) {
-        Some(_) => config.of_built_in,
-        None => Allowance { limits: config.limits, timeout_ms: config.timeout_ms },
-    };
-    let mut settings = step.inputs.settings(default.limits)?;
-    if let Some(runtime) = &step.runtime {
-        settings.limits = runtime::limits(step.inputs.limits, session)?.limits_or(default.limits);
-        settings.assets.push(Runtimes::in_state(&session.state).root_of(runtime)?);
-        Arc::make_mut(&mut settings.world).asset_names.push(ROOT_TREE.to_owned());
-    }
-    settings.check()?;
-    let job = JobSpec { workload: Workload::Stored(guest.digest), settings }.completed();
-    Ok((job.settings, step.inputs.limits.or(default).timeout_ms))
+    Ok((NamedProgram::of(path).language.option(), step.driver.admit(module, reader)?))
 }

@@ -24,7 +24,7 @@ use compute_files::left_out::first_of;
 use compute_files::project::Project;
 use compute_layout::assets_of;
 use compute_proof::SliceProof;
-use compute_runner::batch::BatchRequest;
+use compute_runner::batch::BatchJob;
 use compute_sandbox::process::NODES_MAX;
 use compute_sandbox::{ROOT_TREE, SeedAndTime};
 
@@ -71,7 +71,7 @@ impl PreviewSlot {
         }
         let mounts = job.project.mounts.iter().map(|it| [&it.real, &it.directory.guest]);
         let mounts = Vec::from_iter(mounts.flatten().map(|path| path.as_os_str().as_bytes()));
-        let command = (mounts, &job.request.args.0, args.pins.pins());
+        let command = (mounts, &job.request.job.args.0, args.pins.pins());
         let name = Digest::of(&postcard::to_allocvec(&command)?);
         Ok(Some(Self { path: state.join("previews").join(name.to_string()) }))
     }
@@ -137,11 +137,11 @@ impl Preview {
         })
     }
 
-    /// Gives a request the seed and the time of the preview.
-    pub fn pin(&self, request: &mut BatchRequest) {
-        request.world.seed = self.seed;
-        request.world.time_unix_ms = self.time_unix_ms;
-        request.unpinned = SeedAndTime::default();
+    /// Gives a job the seed and the time of the preview.
+    pub fn pin(&self, job: &mut BatchJob) {
+        job.world.seed = self.seed;
+        job.world.time_unix_ms = self.time_unix_ms;
+        job.unpinned = SeedAndTime::default();
     }
 
     /// Refuses a project in which a file has changed since the preview.

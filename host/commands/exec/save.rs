@@ -21,7 +21,6 @@ use compute_layout::ResultLayout;
 use compute_remote::Session;
 use compute_runner::RunAnswer;
 use compute_runner::batch::AssetSource;
-use compute_sandbox::process::STANDARD_INPUT;
 use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{Evidence, HeldFiles, JobParts, Signers};
 
@@ -69,12 +68,12 @@ impl SavedResult<'_> {
     fn write_files(&self, out: &Path, new_files: NewFiles) -> anyhow::Result<()> {
         let program = self.args.program();
         let inputs = [InputFile::regular(program)];
-        let words = self.job.request.args.0.clone();
+        let words = self.job.request.job.args.0.clone();
         ResultFiles::new(out, &inputs, words, new_files)?.write(program, self.answer, None)
     }
 
     fn write_pack(&self, pack: &Path) -> anyhow::Result<()> {
-        let (program, request) = (self.args.program(), &self.job.request);
+        let (program, world) = (self.args.program(), &self.job.request.job.world);
         let scratch = tempfile::tempdir().context("cannot create a directory; set TMPDIR")?;
         self.write_files(scratch.path(), self.new_files())?;
         let input = scratch.path().join("stdin");
@@ -96,7 +95,7 @@ impl SavedResult<'_> {
 
         let mut named = Vec::from_iter(self.job.project.tree.sources());
         named.push(program.to_owned());
-        named.extend((request.world.input_name == STANDARD_INPUT).then(|| "/dev/stdin".into()));
+        named.extend((!world.input.is_withheld()).then(|| "/dev/stdin".into()));
         let disclosure = Disclosure {
             noun: "pack",
             named,
@@ -111,15 +110,15 @@ impl SavedResult<'_> {
 
     /// Returns the parts of the job, as if they had come with a pack.
     fn job_parts(&self, spool: &mut Spool) -> anyhow::Result<JobParts> {
-        let request = &self.job.request;
+        let own = &self.job.request.job;
         let job = JobArgs { modules: vec![self.job.module.clone()], ..JobArgs::default() };
         let mut parts = ProofArgs { job, ..ProofArgs::default() }.job_parts(self.session)?;
-        for text in [&request.args.0, &request.world.environment] {
+        for text in [&own.args.0, &own.world.environment] {
             parts.packed.insert(Digest::of(text), spool.keep(text)?);
         }
         let digests = self.answer.result.proof.job().assets.iter().copied();
-        for (digest, (_, source)) in digests.zip(&request.assets) {
-            if let AssetSource::File(path) = source {
+        for (digest, asset) in digests.zip(&own.assets) {
+            if let AssetSource::File(path) = &asset.source {
                 let path: PathBuf = path.clone().into_path();
                 parts.packed.insert(digest, path);
             }

@@ -6,11 +6,10 @@ use anyhow::{Context as _, ensure};
 
 use crate::waiting::while_showing;
 use compute_agents::python_data::{IMAGE_PATH, Version};
-use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_jobs::job::LimitsChoice;
-use compute_remote::{Session, of_module, run_one, with_local_client};
-use compute_runner::batch::{AssetSource, BatchFile, BatchRequest};
+use compute_remote::{Session, run_one, with_local_client};
+use compute_runner::batch::{BatchAsset, BatchFile, BatchJob, BatchRequest, GuestSource};
 use compute_sandbox::{Outcome, OutputSource, ROOT_TREE, WorldSettings};
 
 /// The job takes no limit from the config. It needs less than half of each of these.
@@ -35,19 +34,19 @@ fn add_image(version: &Version, tree: Vec<u8>, session: &Session) -> anyhow::Res
     let file = |name: &str, content: &[u8]| {
         let path = directory.path().join(name);
         fs::write(&path, content).with_context(|| format!("cannot write `{}`", path.display()))?;
-        anyhow::Ok(Binary::of_path(path))
+        anyhow::Ok(path)
     };
     let output = OutputSource::File(format!("/{IMAGE_PATH}"));
-    let request = BatchRequest {
-        files: vec![BatchFile::new(file("empty", b"")?.into_path(), None)],
-        assets: vec![(ROOT_TREE.to_owned(), AssetSource::File(file("root.tar", &tree)?))],
+    let job = BatchJob {
+        assets: vec![BatchAsset::of_file(ROOT_TREE, file("root.tar", &tree)?)],
         limits: LIMITS,
         output_bytes: Some(BYTES_MAX),
         world: WorldSettings { output, ..WorldSettings::default() },
-        // No other job could use its snapshot.
-        no_cache: true,
-        ..of_module(version.module(), version.name)
+        ..BatchJob::new(GuestSource::Stored(version.module()), version.name)
     };
+    let mut request = BatchRequest::new(job, vec![BatchFile::new(file("empty", b"")?, None)]);
+    // No other job could use its snapshot.
+    request.options.no_cache = true;
     let run = async |client| run_one(&client, request).await;
     let result = with_local_client(session, None, run)?.context("it was interrupted")?.result;
     ensure!(result.outcome == Outcome::Done, "the imports ended as {}", result.outcome);

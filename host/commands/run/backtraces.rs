@@ -7,21 +7,20 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use anyhow::{anyhow, bail};
 
+use crate::step::read_assets;
 use crate::waiting::while_showing;
 use crate::{guest, print_error};
 use compute_agents::Runtimes;
 use compute_agents::known::KnownProgram;
-use compute_files::assets::open_asset;
-use compute_jobs::job::{Asset, RunSettings, built_in, is_reference, limits_of};
+use compute_jobs::job::{RunSettings, built_in, is_reference};
 use compute_remote::Session;
 use compute_rerun::{
     GuestReader, JobInputs, SliceSource, Verifier, backtrace_of_proof, has_backtrace,
     is_backtrace_quick,
 };
-use compute_runner::batch::{AssetSource, BatchRequest, GuestSource, StoredAssets as _};
+use compute_runner::batch::{BatchJob, GuestSource};
 use compute_runner::{RunResult, panic_in};
-use compute_sandbox::limits::Limits;
-use compute_sandbox::{Outcome, SCRIPT_ASSET, WorldSettings};
+use compute_sandbox::Outcome;
 
 /// Longest slice that is hashed again unasked: about a second.
 const QUICK_SLICE_BYTES_MAX: u64 = 1 << 30;
@@ -64,7 +63,7 @@ impl BacktracePrinter {
     }
 
     /// Prints the backtrace of the run of `request` on `slice`, or the reason why there is none.
-    pub fn print(&self, name: &str, slice: &Path, request: &BatchRequest, result: &RunResult) {
+    pub fn print(&self, name: &str, slice: &Path, batch: &BatchJob, result: &RunResult) {
         if !self.scope.covers(result) {
             return;
         }
@@ -75,8 +74,7 @@ impl BacktracePrinter {
             }
             return;
         }
-        match while_showing("running again for a backtrace", || self.lines(slice, request, result))
-        {
+        match while_showing("running again for a backtrace", || self.lines(slice, batch, result)) {
             Ok(lines) => {
                 print_error("backtrace", &format_args!("`{name}`, most recent call first"));
                 let _ = writeln!(io::stderr(), "{}", lines.join("\n"));
@@ -91,7 +89,7 @@ impl BacktracePrinter {
     fn lines(
         &self,
         slice: &Path,
-        request: &BatchRequest,
+        batch: &BatchJob,
         result: &RunResult,
     ) -> anyhow::Result<Vec<String>> {
         const SLOW: &str = "it needs a rerun, which may take long; --backtrace does that";
@@ -100,21 +98,16 @@ impl BacktracePrinter {
         if must_be_quick && (is_interpreter(result) || job.input.bytes > QUICK_SLICE_BYTES_MAX) {
             bail!(SLOW);
         }
-        let guest = match &request.guest {
-            GuestSource::Module(wasm) => self.reader.guest(&request.guest_name, wasm.0.clone())?,
+        let guest = match &batch.guest {
+            GuestSource::Module(wasm) => self.reader.guest(&batch.guest_name, wasm.0.clone())?,
             _ => self.reader.guest_of_job(job)?,
         };
         if must_be_quick && !is_backtrace_quick(guest.wasm(), result.proof.claim().gas()) {
             bail!(SLOW);
         }
-        let assets = request.assets.iter().map(|(name, it)| read_source(name, it, &self.runtimes));
-        let environment = request.world.environment.clone();
-        let settings = RunSettings {
-            args: request.args.0[..].into(),
-            assets: assets.collect::<anyhow::Result<_>>()?,
-            limits: limits_of(job.limits, Limits::DEFAULT),
-            world: WorldSettings { environment, ..job.world.settings() }.into(),
-        };
+        let (args, environment) = (batch.args.0.clone(), batch.world.environment.clone());
+        let assets = read_assets(batch, &self.runtimes)?;
+        let settings = RunSettings::of_job(job, args, environment, assets);
         let inputs = JobInputs {
             // A path such as `/dev/stdin` means another file in the child.
             slice: SliceSource::File(slice.canonicalize()?),
@@ -127,19 +120,6 @@ impl BacktracePrinter {
             bail!("no function of the guest was running when the run ended");
         }
         Ok(lines)
-    }
-}
-
-/// Returns an asset of a request, for a run on this machine.
-pub fn read_source(name: &str, source: &AssetSource, runtimes: &Runtimes) -> anyhow::Result<Asset> {
-    let path = match source {
-        AssetSource::Inline(bytes) => return Ok(Asset::new(&bytes.0[..])),
-        AssetSource::OnRemote(_) => bail!("only the remote has the asset `{name}`"),
-        AssetSource::File(path) => path.clone().into_path(),
-    };
-    match runtimes.asset_at(&path) {
-        Some(tree) => Ok(tree),
-        None => open_asset(name, &path),
     }
 }
 
@@ -159,6 +139,5 @@ fn is_built_in(result: &RunResult) -> bool {
 
 fn is_interpreter(result: &RunResult) -> bool {
     let job = result.proof.job();
-    let has_script = job.world.asset_names.iter().any(|name| name == SCRIPT_ASSET);
-    has_script || KnownProgram::of_digest(&job.module).is_some()
+    job.world.has_script() || KnownProgram::of_digest(&job.module).is_some()
 }

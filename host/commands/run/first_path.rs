@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 
 use super::RunArgs;
-use crate::program::{self, ProgramLanguage};
+use crate::program::{self, NamedProgram, ProgramLanguage};
 use crate::{guest, print_error};
 use compute_agents::known::KnownProgram;
 use compute_files::inputs::WantedFiles;
@@ -13,11 +13,30 @@ use compute_jobs::job::Workload;
 use compute_remote::Session;
 
 impl RunArgs {
-    /// Moves a first path that is a program to its option, unless the command has a guest.
-    pub(super) fn take_program(&mut self, session: &Session) -> anyhow::Result<()> {
-        let has_script = self.python.is_some() || self.javascript.is_some();
-        let has_guest = has_script || self.module.is_some() || self.workload.is_some();
-        let Some(first) = self.paths.first().filter(|_| !has_guest) else { return Ok(()) };
+    /// Returns the program, if the command has one, and the paths of the inputs.
+    pub(super) fn program(
+        &self,
+        session: &Session,
+    ) -> anyhow::Result<(Option<NamedProgram>, &[PathBuf])> {
+        let of_options = [
+            (ProgramLanguage::Python, self.python.clone()),
+            (ProgramLanguage::JavaScript, self.javascript.clone()),
+            (ProgramLanguage::WebAssembly, self.module.clone().map(PathBuf::from)),
+        ];
+        let named = |(language, path): (_, Option<_>)| Some(NamedProgram { language, path: path? });
+        if let Some(program) = of_options.into_iter().find_map(named) {
+            return Ok((Some(program), &self.paths));
+        }
+        let program = self.first_program(session)?;
+        let paths = &self.paths[usize::from(program.is_some())..];
+        Ok((program, paths))
+    }
+
+    /// Returns the first path, if it is a program.
+    fn first_program(&self, session: &Session) -> anyhow::Result<Option<NamedProgram>> {
+        let Some(first) = self.paths.first().filter(|_| self.workload.is_none()) else {
+            return Ok(None);
+        };
         let Some(language) = language_of(first, session)? else {
             let is_misplaced = |path: &&PathBuf| {
                 Workload::of_file(path).is_none() && ProgramLanguage::of(path).is_some()
@@ -33,27 +52,23 @@ impl RunArgs {
                 let guess = guest::corrected_command(&key, &stored);
                 print_error("note", &format_args!("{}{guess}", guest::no_module(&key, &stored)));
             }
-            return Ok(());
+            return Ok(None);
         };
         if first.exists() && self.names_select_workloads() {
             let option = language.option();
             note_slice(first, &format!("its name selects a workload; to run it, use {option}"));
-            return Ok(());
+            return Ok(None);
         }
-        let first = self.paths.remove(0);
-        match language {
-            ProgramLanguage::WebAssembly => {
-                self.module = Some(program::as_module(first, session).into());
-            }
-            ProgramLanguage::Python => self.python = Some(first),
-            ProgramLanguage::JavaScript => self.javascript = Some(first),
-        }
-        if let Some(second) = self.paths.first()
+        if let Some(second) = self.paths.get(1)
             && ProgramLanguage::of(second) == Some(language)
         {
             note_slice(second, "only the first path is a program");
         }
-        Ok(())
+        let path = match language {
+            ProgramLanguage::WebAssembly => program::as_module(first.clone(), session),
+            ProgramLanguage::Python | ProgramLanguage::JavaScript => first.clone(),
+        };
+        Ok(Some(NamedProgram { language, path }))
     }
 
     /// Returns whether the command works with all its paths as slices.

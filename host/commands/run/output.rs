@@ -26,9 +26,7 @@ const TERMINAL_BYTES_MAX: u64 = 64 << 20;
 const PRINTED: &str = "stdout.txt";
 
 /// The way in which a command shows outputs.
-#[derive(Default)]
 pub enum OutputPrinter {
-    #[default]
     Hidden,
     /// A short text follows its line, on standard error.
     Preview,

@@ -8,55 +8,50 @@ use anyhow::Context as _;
 
 use super::backtraces::{BacktracePrinter, needs_profile, note_no_backtrace};
 use super::lines::{json_line, text_line};
-use super::{RunArgs, output, request};
+use super::output;
+use super::plan::RunPlan;
 use crate::result_files::{ResultFiles, is_tree};
 use crate::step::{self, JobStep};
 use crate::{ExitStatus, print, print_error};
 use compute_base::binary::Binary;
 use compute_files::{BatchProgress, WorkBar};
-use compute_remote::{BatchReporter, Session};
-use compute_runner::batch::{BatchRequest, Failure, SliceReport};
+use compute_remote::BatchReporter;
+use compute_runner::batch::{BatchJob, BatchRequest, Failure, SliceReport};
 use compute_runner::{RunAnswer, RunResult};
 
 /// Reports each slice to the user.
 pub struct RunReporter<'a> {
-    args: &'a RunArgs,
+    plan: &'a RunPlan<'a>,
     result_files: Option<ResultFiles>,
     end: ExitStatus,
     /// Slices that have a proof.
     proven: usize,
     total: usize,
     bar: WorkBar,
-    step: &'a JobStep,
-    session: &'a Session,
     /// For each slice that is not reported yet, its copy if it came through a pipe.
     copies: std::vec::IntoIter<Option<Binary>>,
-    /// The request for reruns. It may hold a large tree, so it is built again only after a failure.
-    request: Option<BatchRequest>,
+    /// The job for reruns. It may hold a large tree, so it is built again only after a failure.
+    job: Option<BatchJob>,
     backtraces: Option<BacktracePrinter>,
 }
 
 impl<'a> RunReporter<'a> {
     pub fn new(
-        args: &'a RunArgs,
-        step: &'a JobStep,
+        plan: &'a RunPlan<'a>,
         result_files: Option<ResultFiles>,
         request: &BatchRequest,
-        session: &'a Session,
     ) -> Self {
         let copies: Vec<_> = request.files.iter().map(|file| file.copy.clone()).collect();
         let total = request.files.len();
         Self {
-            args,
+            plan,
             result_files,
             end: ExitStatus::Done,
             proven: 0,
             total,
             bar: WorkBar::new(total, "slices"),
-            step,
-            session,
             copies: copies.into_iter(),
-            request: reads_pipe(step).then(|| request.clone()),
+            job: reads_pipe(&plan.step).then(|| request.job.clone()),
             backtraces: None,
         }
     }
@@ -67,19 +62,19 @@ impl<'a> RunReporter<'a> {
         slice: &Path,
         result: &RunResult,
     ) -> anyhow::Result<()> {
-        let scope = self.args.backtrace_scope();
+        let scope = self.plan.args.backtrace_scope();
         if !scope.covers(result) {
             return Ok(());
         }
-        let request = match &mut self.request {
-            Some(request) => request,
-            none => none.insert(request(self.args, self.step, self.session)?),
+        let job = match &mut self.job {
+            Some(job) => job,
+            none => none.insert(self.plan.job(&self.plan.step)?),
         };
         let backtraces = match &mut self.backtraces {
             Some(backtraces) => backtraces,
-            none => none.insert(BacktracePrinter::new(scope, self.session)?),
+            none => none.insert(BacktracePrinter::new(scope, self.plan.session)?),
         };
-        self.bar.suspend(|| backtraces.print(name, slice, request, result));
+        self.bar.suspend(|| backtraces.print(name, slice, job, result));
         Ok(())
     }
 
@@ -87,16 +82,16 @@ impl<'a> RunReporter<'a> {
     fn print_output(&self, file: &Path, answer: &RunAnswer) -> anyhow::Result<ExitStatus> {
         let mut bytes = answer.result.output.as_deref().context("the node sent no output")?;
         let mut logged: &[u8] = &[];
-        if is_tree(&answer.result) && !self.args.asks_for_tree() {
+        if is_tree(&answer.result) && !self.plan.args.asks_for_tree() {
             bytes = output::printed_in(file, bytes)?;
             logged = bytes;
         }
         print_log_without(&file.to_string_lossy(), answer, logged);
-        self.args.printer.write(file, bytes)
+        self.plan.printer.write(file, bytes)
     }
 
     fn preview(&self, file: &Path, answer: &RunAnswer) {
-        let printer = &self.args.printer;
+        let printer = &self.plan.printer;
         match &self.result_files {
             _ if self.total > 1 => {}
             Some(results) => printer.preview_written(&results.layout(file).output()),
@@ -107,7 +102,7 @@ impl<'a> RunReporter<'a> {
 
 impl BatchReporter for RunReporter<'_> {
     fn cancelled(&mut self, file: &Path, log: &str) {
-        if !self.args.batch.json {
+        if !self.plan.args.batch.json {
             self.bar.suspend(|| print_timeout_log(&file.to_string_lossy(), log));
         }
     }
@@ -152,19 +147,19 @@ impl BatchReporter for RunReporter<'_> {
         self.end = self.end.max(end);
         self.proven += usize::from(result.is_ok());
         self.bar.finish_one();
-        let line = if self.args.batch.json {
+        let line = if self.plan.args.batch.json {
             json_line(file, &result, &report.timeout_log)
         } else {
             text_line(file, &result)
         };
         let print_message = || message.iter().for_each(|(kind, text)| print_error(kind, text));
         let shown = self.bar.suspend(|| match &result {
-            Ok(answer) if self.args.printer.is_for_stdout() => {
+            Ok(answer) if self.plan.printer.is_for_stdout() => {
                 let shown = self.print_output(file, answer);
                 print_message();
                 shown
             }
-            Ok(answer) if !self.args.batch.json => {
+            Ok(answer) if !self.plan.args.batch.json => {
                 print_log(&name, answer);
                 print_message();
                 print(&line)?;
@@ -172,7 +167,7 @@ impl BatchReporter for RunReporter<'_> {
                 Ok(end)
             }
             _ => {
-                if !self.args.batch.json {
+                if !self.plan.args.batch.json {
                     print_timeout_log(&name, &report.timeout_log);
                 }
                 print_message();

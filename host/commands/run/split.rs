@@ -9,23 +9,25 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::num::NonZeroU16;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use clap::Args;
 use serde_json::json;
+use tempfile::TempDir;
 
 use self::inputs::{InputCopies, NamedCut};
 use self::steps::{CommandSteps, StepRequests};
 use self::trial::{SampleFinding, SampleRuns};
 use super::backtraces::BacktracePrinter;
 use super::lines::hash_line;
-use super::{RunArgs, new_files, request, result_places};
+use super::plan::RunPlan;
+use crate::program::NamedProgram;
+use crate::result_files::result_places;
 use crate::step::JobStep;
 use crate::waiting::while_showing;
 use crate::{ExitStatus, guest, print, print_error};
-use compute_agents::known::QUICKJS;
 use compute_base::digest::Digest;
 use compute_base::process::cores;
 use compute_base::quantity::{counts, sizes};
@@ -38,7 +40,7 @@ use compute_interface::client::NodeClient;
 use compute_interface::terminal::is_broken_pipe;
 use compute_jobs::job::built_in;
 use compute_layout::ResultLayout;
-use compute_remote::{BatchClient, Session, WorkSample, with_client};
+use compute_remote::{BatchClient, WorkSample, with_client};
 use compute_runner::batch::{BatchRequest, Failure, GuestSource};
 use compute_sandbox::OutputSource;
 use compute_split::checks::digest_of_file;
@@ -94,23 +96,22 @@ impl SplitArgs {
     }
 }
 
-pub(super) fn run(
-    args: &RunArgs,
-    map: &JobStep,
-    named: &[PathBuf],
-    session: &Session,
-) -> anyhow::Result<ExitStatus> {
-    let out = args.out.as_deref().context("clap requires --out")?;
+pub(super) fn run(plan: &RunPlan<'_>) -> anyhow::Result<ExitStatus> {
+    let RunPlan { args, session, named, step: map, .. } = plan;
+    ensure!(plan.lone_program().is_none(), "--split and --reduce need an input file");
     ensure!(
-        map.module.is_some() || args.workload.is_some(),
+        plan.has_guest(),
         "--split and --reduce need a guest: give --module, --python, --javascript or --workload"
     );
-    let reduce = reduce_step(args, session)?;
+    let scratch = plan.printer.is_for_stdout().then(tempfile::tempdir).transpose();
+    let scratch = scratch.context("cannot create a directory for the parts; set TMPDIR")?;
+    let out = scratch.as_ref().map(TempDir::path).or(plan.out).context("clap requires --out")?;
+    let reduce = reduce_step(plan)?;
     let has_runtime = [map].into_iter().chain(&reduce).any(|step| step.runtime.is_some());
     ensure!(args.runtime.is_none() || has_runtime, "--runtime needs a Python script");
-    let inputs = args.filter.select(named, WantedFiles::SlicesOrAll)?;
+    let inputs = plan.filter.select(named, WantedFiles::SlicesOrAll)?;
     ensure!(
-        !args.inputs.world.output.as_ref().is_some_and(OutputSource::is_changes),
+        args.inputs.world.output != Some(OutputSource::Changes),
         "a job of many parts has no `--output-from changes`; use `file:NAME` or standard output"
     );
     let mut map = map.clone();
@@ -127,9 +128,9 @@ pub(super) fn run(
     let as_tree = |step: &JobStep| {
         (finds_files && step.runtime.is_some()).then(|| step.with_output(OutputSource::Tree))
     };
-    let linked = |step: JobStep| linked_request(args, &step, session);
+    let linked = |step: JobStep| linked_request(plan, &step);
     let requests = StepRequests {
-        map: map_request(args, map, session)?,
+        map: map_request(plan, map)?,
         reduce: reduce.clone().map(linked).transpose()?,
         reduce_as_tree: reduce.as_ref().and_then(as_tree).map(linked).transpose()?,
     };
@@ -139,15 +140,14 @@ pub(super) fn run(
         scripts.push(read_asset("script", script)?);
     }
     make_output_directory(out)?;
-    let keeps_each_result = reduce.is_none() && !args.printer.is_for_stdout();
+    let keeps_each_result = reduce.is_none() && !plan.printer.is_for_stdout();
     let places = keeps_each_result.then(|| result_places(out, &inputs)).transpose()?;
     let mut copies = InputCopies::default();
     let jobs = while_showing("splitting", || copies.cut(&args.split, named, &inputs, map, out))?;
     copies.warnings.iter().for_each(|it| print_error("warning", it));
-    let time_s = requests.map.world.time_unix_ms / 1_000;
-    let new_files = new_files(&inputs, steps(), session).with_time(time_s);
+    let new_files = plan.new_files(&inputs, steps(), &requests.map.job);
     let backtraces = BacktracePrinter::new(args.backtrace_scope(), session)?;
-    let command = SplitCommand { args, out, places, scripts, new_files, backtraces };
+    let command = SplitCommand { plan, out, places, scripts, new_files, backtraces };
     for job in &jobs {
         job.check_origin(&command.layout(job).proof(), &command.new_files)?;
     }
@@ -168,10 +168,11 @@ pub(super) fn run(
             if let Some(request) = &map_as_tree
                 && let Some(file) = samples.find_output(request, &job.cut).await?
             {
-                requests.map = map_request(args, &map.with_output(file), session)?;
+                requests.map = map_request(plan, &map.with_output(file))?;
             }
             if args.inputs.world.output.is_none() {
-                let map = Some(map).filter(|_| requests.map.world.output == OutputSource::Stdout);
+                let map =
+                    Some(map).filter(|_| requests.map.job.world.output == OutputSource::Stdout);
                 let reduce = reduce.as_ref().filter(|_| requests.reduce_as_tree.is_none());
                 map.into_iter().chain(reduce).for_each(|it| note_lost_files(it, &mut samples));
             }
@@ -183,7 +184,7 @@ pub(super) fn run(
         Ok(end)
     };
     Ok(with_client(session, &args.batch, sample, work)?.unwrap_or_else(|| {
-        if !args.printer.is_for_stdout() {
+        if !plan.printer.is_for_stdout() {
             print_error("interrupted", &"finished parts are kept; repeat the command to resume");
         }
         ExitStatus::Interrupted
@@ -202,31 +203,25 @@ fn note_lost_files(step: &JobStep, samples: &mut SampleRuns<'_>) {
 }
 
 /// Returns the reduce step. It has the assets, the world and the limits of the map step.
-fn reduce_step(args: &RunArgs, session: &Session) -> anyhow::Result<Option<JobStep>> {
+fn reduce_step(plan: &RunPlan<'_>) -> anyhow::Result<Option<JobStep>> {
+    let RunPlan { args, session, .. } = plan;
     let Some(program) = args.split.reduce.as_ref().map(Path::new) else { return Ok(None) };
-    let inputs = args.inputs.with_args(args.split.reduce_args.clone());
-    Ok(Some(match program.extension().and_then(|extension| extension.to_str()) {
-        Some("py") => args.python_step(program, inputs, session)?,
-        Some("js" | "mjs") => JobStep::of_script(QUICKJS, program, inputs),
-        _ => JobStep::of_module(Some(program.into()), inputs),
-    }))
+    let inputs = plan.inputs.with_args(args.split.reduce_args.clone());
+    args.step(&NamedProgram::of(program), inputs, session).map(Some)
 }
 
-fn linked_request(
-    args: &RunArgs,
-    step: &JobStep,
-    session: &Session,
-) -> anyhow::Result<BatchRequest> {
-    let mut request = BatchRequest { with_compiling: false, ..request(args, step, session)? };
-    guest::link(&mut request, session)?;
-    guest::check_function(&request, step.driver.invoke.as_deref(), session)?;
-    Ok(request)
+fn linked_request(plan: &RunPlan<'_>, step: &JobStep) -> anyhow::Result<BatchRequest> {
+    let mut job = plan.job(step)?;
+    guest::link(&mut job, plan.session)?;
+    guest::check_function(&job, step.driver.invoke.as_deref(), plan.session)?;
+    Ok(plan.request(job, Vec::new()))
 }
 
-fn map_request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Result<BatchRequest> {
-    let mut request = linked_request(args, step, session)?;
+fn map_request(plan: &RunPlan<'_>, step: &JobStep) -> anyhow::Result<BatchRequest> {
+    let RunPlan { args, session, .. } = plan;
+    let mut request = linked_request(plan, step)?;
     // A remote allows no more than its own limit, and built-in workloads have enough.
-    let has_own_limit = match &request.guest {
+    let has_own_limit = match &request.job.guest {
         GuestSource::Stored(digest) => built_in(digest).is_some(),
         guest => !matches!(guest, GuestSource::Module(_)),
     };
@@ -234,15 +229,15 @@ fn map_request(args: &RunArgs, step: &JobStep, session: &Session) -> anyhow::Res
         let config = session.node.config()?;
         let scaled =
             |limit: u64| limit.saturating_mul(bytes.div_ceil(BYTES_PER_RUN)).min(i64::MAX as u64);
-        request.limits.gas.get_or_insert(scaled(config.limits.gas));
-        request.limits.timeout_ms.get_or_insert(scaled(config.timeout_ms));
+        request.job.limits.gas.get_or_insert(scaled(config.limits.gas));
+        request.job.limits.timeout_ms.get_or_insert(scaled(config.timeout_ms));
     }
     Ok(request)
 }
 
 /// All that the jobs of a command share.
 struct SplitCommand<'a> {
-    args: &'a RunArgs,
+    plan: &'a RunPlan<'a>,
     out: &'a Path,
     /// `None` if `out` has one result at a time.
     places: Option<ResultPlaces>,
@@ -288,7 +283,7 @@ impl SplitCommand<'_> {
         let is_tree = proof.has_tree();
         let reduce = requests.reduce_as_tree.as_ref().filter(|_| is_tree);
         let ran = [&requests.map].into_iter().chain(reduce.or(requests.reduce.as_ref()));
-        proof.texts = ran.map(|step| step.args.0.clone()).chain(self.scripts.clone()).collect();
+        proof.texts = ran.map(|step| step.job.args.0.clone()).chain(self.scripts.clone()).collect();
         output_warnings(&proof, &joined)?.iter().for_each(|it| print_error("warning", it));
         let signed = proof.to_bytes()?;
         let content = inputs::content_of(proof.parts.iter().map(|it| it.job().input.blake3));
@@ -308,7 +303,7 @@ impl SplitCommand<'_> {
         drop(lock);
 
         let (parts, known) = (proof.parts.len(), steps.known_parts());
-        if self.args.batch.json {
+        if self.plan.args.batch.json {
             let (file, gas) = (job.name.to_string_lossy(), proof.gas());
             let line = json!({
                 "file": file, "parts": parts, "known_parts": known, "gas": gas, "output": digest,
@@ -318,7 +313,7 @@ impl SplitCommand<'_> {
         }
         print_error("note", &format_args!("parts: {parts}, of which known: {known}"));
         let line = hash_line(&digest.to_string(), &job.name);
-        self.args.printer.show_written(&job.name, &layout.output(), &line)
+        self.plan.printer.show_written(&job.name, &layout.output(), &line)
     }
 
     /// Tries a cut on a sample. A second guess replaces it if only that gives the result of one
@@ -331,7 +326,7 @@ impl SplitCommand<'_> {
     ) -> anyhow::Result<(Arc<CutInputs>, SampleFinding)> {
         let finding = samples.compare(requests, cut).await?;
         if let SampleFinding::Different { difference, .. } = &finding
-            && let Some(other) = inputs::second_cut(cut, self.args.split.choice())
+            && let Some(other) = inputs::second_cut(cut, self.plan.args.split.choice())
             && let SampleFinding::Alike = samples.compare(requests, &other).await?
         {
             return Ok((other.into(), SampleFinding::SecondGuess(difference.clone())));
@@ -341,11 +336,11 @@ impl SplitCommand<'_> {
 
     fn describe(&self, cut: &CutInputs, finding: SampleFinding) -> anyhow::Result<()> {
         for parts in cut.parts.chunk_by(|one, next| one.input == next.input) {
-            if !self.args.batch.json && (parts.len() > 1 || cut.inputs.len() == 1) {
+            if !self.plan.args.batch.json && (parts.len() > 1 || cut.inputs.len() == 1) {
                 cut.summary(parts[0].input)?.iter().for_each(|line| print_error("note", line));
             }
         }
-        let choice = self.args.split.choice();
+        let choice = self.plan.args.split.choice();
         let header = match finding {
             SampleFinding::Alike | SampleFinding::SecondGuess(_) => HeaderEvidence::Sample,
             SampleFinding::Different { .. } | SampleFinding::NotRun(_) => HeaderEvidence::None,
@@ -353,7 +348,9 @@ impl SplitCommand<'_> {
         cut.check(choice, header)?.iter().for_each(|it| print_error("warning", it));
         match finding {
             // Joined outputs, such as a count for each part, may be meant to differ for every cut.
-            SampleFinding::Different { alike_cuts: 0, .. } if self.args.split.reduce.is_none() => {
+            SampleFinding::Different { alike_cuts: 0, .. }
+                if self.plan.args.split.reduce.is_none() =>
+            {
                 let note = "on a sample, the joined outputs differ from the output of one run; \
                     --reduce can combine them, and --record-lines keeps several lines together";
                 print_error("note", &note);
@@ -381,7 +378,7 @@ impl SplitCommand<'_> {
     }
 
     fn parts_ahead(&self, cut: &CutInputs, client: &BatchClient) -> usize {
-        let busy = 2 * self.args.batch.jobs.map_or_else(cores, |jobs| jobs as usize);
+        let busy = 2 * self.plan.args.batch.jobs.map_or_else(cores, |jobs| jobs as usize);
         let largest = cut.parts.iter().map(|part| part.bytes).max().unwrap_or(0).max(1);
         // This machine needs more than that only for small parts, whose proofs share a write.
         let bytes = match client {
@@ -409,7 +406,7 @@ impl SplitCommand<'_> {
         };
         let message = format!("{error:#}");
         print_error(kind, &message);
-        if self.args.batch.json {
+        if self.plan.args.batch.json {
             let code = error.downcast_ref().map_or(code, |failure: &Failure| &failure.code);
             let error = json!({ "code": code, "message": message });
             print(

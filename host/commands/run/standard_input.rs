@@ -9,28 +9,25 @@ use std::path::Path;
 
 use anyhow::bail;
 
-use super::backtraces::read_source;
 use crate::guest;
-use crate::step::JobStep;
+use crate::step::{JobStep, read_job};
 use crate::waiting::while_showing;
-use compute_agents::Runtimes;
 use compute_base::digest::Digest;
-use compute_jobs::job::{Allowance, JobSpec, RunSettings, Workload, built_in};
+use compute_jobs::job::{JobSpec, Workload};
 use compute_proof::Blob;
 use compute_remote::Session;
 use compute_rerun::{Detail, EngineJob, EngineResult, JobInputs, SliceSource};
-use compute_runner::batch::{BatchRequest, GuestSource};
-use compute_sandbox::WorldSettings;
+use compute_runner::batch::{BatchJob, GuestSource};
 
 /// Length of the slice of a trial. A guest may read nothing of one that is shorter than its header.
 const TRIAL_BYTES: usize = 64 << 10;
 
-/// Returns whether standard input is the slice of `request`.
-pub fn is_slice(step: &JobStep, request: &BatchRequest, session: &Session) -> bool {
+/// Returns whether standard input is the slice of `job`.
+pub fn is_slice(step: &JobStep, job: &BatchJob, session: &Session) -> bool {
     let input = io::stdin().as_fd().try_clone_to_owned().and_then(|it| File::from(it).metadata());
     // Without a trial, as of a module that only a remote has, the guest may need its input.
     input.is_ok_and(|input| is_redirected(&input) && !is_part_of(step, &input))
-        && while_showing("starting", || uses_slice(request, session)).unwrap_or(true)
+        && while_showing("starting", || uses_slice(job, session)).unwrap_or(true)
 }
 
 /// Returns false for a terminal, for `/dev/null` and for an empty file.
@@ -45,34 +42,20 @@ fn is_part_of(step: &JobStep, input: &Metadata) -> bool {
         path.is_symlink()
             && path.metadata().is_ok_and(|it| (it.dev(), it.ino()) == (input.dev(), input.ino()))
     };
-    let assets = step.inputs.assets().map(|(_, path)| path);
-    assets.chain(step.module.as_ref().map(Path::new)).any(|path| path == "-" || is_input(path))
+    step.files().any(|path| path == "-" || is_input(path))
 }
 
 /// Tries the guest on this machine. It uses its slice if it reads that, or if its result depends on
 /// the length. To ask for the length is not enough, because interpreters do that at their start.
-fn uses_slice(request: &BatchRequest, session: &Session) -> anyhow::Result<bool> {
+fn uses_slice(job: &BatchJob, session: &Session) -> anyhow::Result<bool> {
     let reader = guest::caching_reader(session)?;
-    let guest = match &request.guest {
-        GuestSource::Module(wasm) => reader.guest(&request.guest_name, wasm.0.clone())?,
+    let guest = match &job.guest {
+        GuestSource::Module(wasm) => reader.guest(&job.guest_name, wasm.0.clone())?,
         GuestSource::Stored(digest) => reader.guest_of_workload(&Workload::Stored(*digest))?,
         GuestSource::Named(_) | GuestSource::FromFileName => return Ok(true),
     };
-    let config = session.node.config()?;
-    let allowance = request.limits.or(match built_in(&guest.digest) {
-        Some(_) => config.of_built_in,
-        None => Allowance { limits: config.limits, timeout_ms: config.timeout_ms },
-    });
-    let runtimes = Runtimes::in_state(&session.state);
-    let assets = request.assets.iter().map(|(name, source)| read_source(name, source, &runtimes));
-    let asset_names = request.assets.iter().map(|(name, _)| name.clone()).collect();
-    let settings = RunSettings {
-        args: request.args.0[..].into(),
-        assets: assets.collect::<anyhow::Result<_>>()?,
-        limits: allowance.limits,
-        world: WorldSettings { asset_names, ..request.world.clone() }.into(),
-    };
-    let spec = JobSpec { workload: Workload::Stored(guest.digest), settings }.completed();
+    let (settings, timeout_ms) = read_job(job, guest.digest, session)?;
+    let spec = JobSpec { workload: Workload::Stored(guest.digest), settings };
     // A repeat comes from the cache, and must not pay for the trials.
     let job = spec.on(Blob { blake3: Digest::of(b""), bytes: 0 }).digest();
     let mark = |is_used: bool| {
@@ -88,7 +71,7 @@ fn uses_slice(request: &BatchRequest, session: &Session) -> anyhow::Result<bool>
         let inputs = JobInputs {
             slice: SliceSource::Bytes(vec![b'\n'; bytes].into()),
             settings: spec.settings.clone(),
-            timeout_ms: Some(allowance.timeout_ms),
+            timeout_ms: Some(timeout_ms),
         };
         let job = EngineJob {
             window: None,

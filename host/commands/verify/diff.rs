@@ -18,14 +18,13 @@ use compute_rerun::{DiffSide, TraceFile};
 const TRACE_BYTES_MAX: u64 = 1 << 30;
 
 pub fn diff(args: &DiffArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    let config = session.node.config()?;
     let mut guests = guests(&args.job, &args.file, &guest::reader(session)?)?;
     let (Some(guest), true) = (guests.pop(), guests.is_empty()) else { bail!("give one --module") };
     let mut spool = Spool::default();
-    let inputs = guest::job_inputs(
+    let inputs = crate::step::job_inputs(
         &args.job.invoking(args.job.inputs.clone()),
         &args.file,
-        &config,
+        session,
         &mut spool,
     )?;
     let verifier = guest::verifier(session);

@@ -64,11 +64,10 @@ pub fn compare(
     }
     let guests = guests(job, name, &guest::caching_reader(session)?)?;
     let verifier = &guest::verifier(session).on_all_cores();
-    let config = session.node.config()?;
-    let inputs = guest::job_inputs(
+    let inputs = crate::step::job_inputs(
         &job.invoking(args.proof.job_inputs()),
         slice,
-        &config,
+        session,
         &mut Spool::default(),
     )?;
     let engines = args.engines.as_ref().map_or(&EngineKind::ALL[..], |given| &given.own);

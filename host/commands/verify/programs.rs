@@ -8,6 +8,7 @@ use super::VerifyArgs;
 use super::beside::hint_at_proof;
 use crate::print_error;
 use crate::program::{self, ProgramLanguage};
+use crate::step::JobStep;
 use compute_agents::known::QUICKJS;
 use compute_remote::Session;
 use compute_verifier::{COMPARE_WITH_RESULTS, PathKind};
@@ -88,7 +89,8 @@ impl VerifyArgs {
         if language == ProgramLanguage::Python {
             self.proof.python = Some(script);
         } else {
-            self.proof.job.inputs.add_script(&script, &["--std"]);
+            let inputs = &mut self.proof.job.inputs;
+            *inputs = JobStep::of_script(QUICKJS, &script, inputs.clone()).inputs;
             self.proof.job.modules.push(QUICKJS.into());
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! `Coverage`: all that a comparison has examined, and all that it has not.
 
 use compute_interface::figures::counted;
-use compute_sandbox::{OutputSource, SCRIPT_ASSET};
+use compute_sandbox::{Asset, OutputSource};
 use serde::{Serialize, Serializer};
 
 use crate::comparison::{Comparison, TrialRecord};
@@ -146,13 +146,10 @@ fn omissions(comparison: &Comparison<'_>, records: &[TrialRecord]) -> Vec<String
     if comparison.rules.are_rejections_equal {
         omissions.push("the results for inputs that all reject (--equal-rejections)".to_owned());
     }
-    let prints_to_log = |guest: &ComparedGuest| {
-        let world = &guest.settings.world;
-        match world.output {
-            OutputSource::Stdout => false,
-            OutputSource::File(_) => true,
-            OutputSource::Tree => !world.asset_names.iter().any(|name| name == SCRIPT_ASSET),
-        }
+    let prints_to_log = |guest: &ComparedGuest| match guest.settings.world.output {
+        OutputSource::Stdout => false,
+        OutputSource::File(_) | OutputSource::Changes => true,
+        OutputSource::Tree => !guest.settings.assets.iter().any(Asset::is_script),
     };
     if comparison.guests.iter().any(prints_to_log) {
         omissions.push("standard output, which --output-from sends to the log".to_owned());

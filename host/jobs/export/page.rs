@@ -45,7 +45,6 @@ pub struct PackedFile<'a> {
 }
 
 impl PackedFile<'_> {
-    #[doc(hidden)]
     pub fn plain(name: String, bytes: Vec<u8>) -> Self {
         Self { name, bytes: bytes.into(), is_gzip: false }
     }

@@ -36,7 +36,6 @@ pub struct Policy {
 
 impl Policy {
     /// Returns the number of owners that must agree.
-    #[doc(hidden)]
     pub const fn quorum(&self) -> Option<NonZeroU8> {
         match self.placement {
             Placement::Quorum(owners) => Some(owners),
@@ -131,7 +130,6 @@ impl From<Policy> for PolicyChoice {
 
 impl PolicyChoice {
     /// The choice of `--here`.
-    #[doc(hidden)]
     pub const HERE: Self =
         Self { here: Some(true), quorum: None, owners: None, audit_one_in: None, price_max: None };
 

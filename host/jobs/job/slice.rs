@@ -25,6 +25,7 @@ pub const FILE_NAME_BYTES_MAX: usize = 255;
 /// The reason why a slice cannot be used. The message names the file and, if there is one, the
 /// remedy.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum SliceError {
     #[error("cannot open slice `{}`: {cause}", path.display())]
     Open { path: PathBuf, cause: io::Error },
@@ -95,12 +96,10 @@ impl Slice {
         Self { source, names: RunNames { file: None, module: None } }
     }
 
-    #[doc(hidden)]
     pub fn with_names(self, names: RunNames) -> Self {
         Self { names, ..self }
     }
 
-    #[doc(hidden)]
     pub const fn names(&self) -> &RunNames {
         &self.names
     }
@@ -135,7 +134,6 @@ impl Slice {
         Ok(Self::unnamed(ByteSource::File { path, bytes, bytes_max, expected: None }))
     }
 
-    #[doc(hidden)]
     pub fn from_parts(parts: Vec<SlicePart>, bytes_max: u64) -> Result<Self, SliceError> {
         Ok(Self::unnamed(ByteSource::Parts(Arc::new(PartList::new(parts, bytes_max)?))))
     }

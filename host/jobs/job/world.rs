@@ -25,7 +25,6 @@ pub struct WorldChoice {
     /// milliseconds since 1970 [default: 2000-01-01]
     #[arg(help_heading = WORLD_HEADING, long = "time", value_name = "TIME")]
     #[arg(value_parser = time_ms)]
-    #[doc(hidden)]
     pub time_unix_ms: Option<u64>,
     /// Seed of a WASI program's random bytes [default: other bytes for each job]
     #[arg(help_heading = WORLD_HEADING, long, value_name = "N", value_parser = count)]
@@ -53,9 +52,11 @@ impl WorldChoice {
             },
             time_unix_ms: self.time_unix_ms.unwrap_or(defaults.time_unix_ms),
             seed: self.seed.or(defaults.seed),
-            input_name: self.input_name.clone().unwrap_or(defaults.input_name),
+            input: match &self.input_name {
+                Some(name) => defaults.input.renamed(name),
+                None => defaults.input,
+            },
             output: self.output.clone().unwrap_or(defaults.output),
-            asset_names: defaults.asset_names,
         }
     }
 }

@@ -171,7 +171,6 @@ fn remove<'a>(files: impl Iterator<Item = &'a CachedCode>) -> io::Result<Removed
 
 impl Modules {
     /// Frees the code of a module that was removed from the store. A running guest is not affected.
-    #[doc(hidden)]
     pub fn remove_code(&self, module: &Digest) {
         if built_in(module).is_some() || is_reference(module) {
             return;
@@ -185,7 +184,6 @@ impl Modules {
     }
 
     /// Returns the bytes of all code on disk. Lists the cache.
-    #[doc(hidden)]
     pub fn cache_bytes(&self) -> u64 {
         let bytes = |directory: &Path| code_files::list(directory).map_or(0, |it| bytes_of(&it));
         let Some(code) = &self.code else { return 0 };

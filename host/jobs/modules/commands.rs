@@ -117,7 +117,6 @@ impl RemoveStoredModule {
 
 /// Moves a name back to a stored module.
 #[derive(Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct RollBackStoredName {
     pub name: ModuleName,
     pub digest: Option<Digest>,
@@ -188,7 +187,6 @@ async fn roll_back(
     moved.map(Json).ok_or_else(|| no_earlier_build(&name))
 }
 
-#[doc(hidden)]
 pub fn no_earlier_build(name: &ModuleName) -> HttpProblem {
     let detail = format!(
         "there is no such earlier build of `{name}`; name the digest of a stored module that the \

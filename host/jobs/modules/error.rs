@@ -7,6 +7,7 @@ use super::stored::StoredError;
 
 /// Reason why a program is not available.
 #[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
 pub enum ModulesError {
     #[error(transparent)]
     Sandbox(#[from] SandboxError),

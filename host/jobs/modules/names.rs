@@ -69,7 +69,6 @@ serde_as_text!(ModuleKey);
 impl ModuleKey {
     /// Returns the name that a run keeps if this key has led to `module`. The runs of a built-in
     /// workload have its released name instead.
-    #[doc(hidden)]
     pub fn name_in_runs(&self, module: &Digest) -> Option<&str> {
         match self {
             Self::Name(name) if built_in(module).is_none() => Some(name.bare()),

@@ -23,7 +23,7 @@ use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{Reserve, StorageError, if_exists};
 use compute_proof::Job;
-use compute_sandbox::{LimitName, SCRIPT_ASSET};
+use compute_sandbox::LimitName;
 use flate2::read::GzDecoder;
 use parking_lot::Mutex;
 
@@ -87,7 +87,6 @@ impl ProofParts {
 
     /// Keeps what the proof of a job will name, and returns pins, which the caller holds until that
     /// proof is stored. `named` returns the digests that the tenant's stored proofs name.
-    #[doc(hidden)]
     pub fn keep_pinned(
         &self,
         tenant: &Tenant,
@@ -108,7 +107,6 @@ impl ProofParts {
 
     /// Makes the texts of the owner's job the newest when its guest has ended. Pins do not reach
     /// other commands, whose sweeps may have evicted the texts during a long run.
-    #[doc(hidden)]
     pub fn renew(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
         for (digest, text) in texts_in(spec, job).filter(|_| *tenant == Tenant::OWNER) {
             let _ = self.texts_of(tenant).jobs.write(digest, text);
@@ -134,7 +132,6 @@ impl ProofParts {
     }
 
     /// Removes all texts of a tenant.
-    #[doc(hidden)]
     pub fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
         self.tenants.lock().remove(tenant);
         let remove = |kind| if_exists(fs::remove_dir_all(self.folder(kind, tenant))).map(drop);
@@ -192,7 +189,6 @@ impl ProofParts {
     }
 
     /// Returns the kept modules that earlier releases had as built-in workloads.
-    #[doc(hidden)]
     pub fn earlier_workloads(&self) -> BTreeSet<Digest> {
         let files = fs::read_dir(&self.modules.path).into_iter().flatten().flatten();
         let digests = files.filter_map(|file| file.file_name().to_str()?.parse().ok());
@@ -212,11 +208,10 @@ impl ProofParts {
 /// Returns the arguments, the environment and the script of a job, with their digests.
 fn texts_in<'a>(spec: &'a JobSpec, job: &Job) -> impl Iterator<Item = (Digest, &'a [u8])> {
     let settings = &spec.settings;
-    let mut assets = settings.world.asset_names.iter().zip(&settings.assets);
-    let script = assets.find(|(name, _)| *name == SCRIPT_ASSET);
+    let script = settings.assets.iter().find(|asset| asset.is_script());
     [(job.args, &settings.args[..]), (job.world.environment, &settings.world.environment[..])]
         .into_iter()
-        .chain(script.map(|(_, script)| (script.digest(), &script.bytes()[..])))
+        .chain(script.map(|script| (script.digest(), &script.bytes()[..])))
         .filter(|(_, text)| (1..=JOB_TEXT_BYTES_MAX).contains(&(text.len() as u64)))
 }
 

@@ -31,7 +31,6 @@ use parking_lot::{Mutex, MutexGuard};
 use self::earlier::EarlierWorkloads;
 pub use self::error::StoredError;
 use self::files::{delete, read_up_to, sync, write_whole};
-#[doc(hidden)]
 pub use self::history::{EarlierBuild, NameMove};
 use self::index::ModuleIndex;
 pub use self::list::{Listed, Page};
@@ -115,7 +114,6 @@ impl StoredModules {
     }
 
     /// Lets several processes change the directory. Each change then reads the index again.
-    #[doc(hidden)]
     pub fn shared(self) -> Self {
         Self { lock_file: Some(self.directory.with_extension("lock")), ..self }
     }
@@ -259,7 +257,6 @@ impl StoredModules {
     }
 
     /// Returns the names that the owner has set, as far as they can be read.
-    #[doc(hidden)]
     pub fn names_by_owner(&self) -> Vec<ModuleName> {
         let entries = self.directory.join("names").read_dir().into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok());
@@ -287,7 +284,6 @@ impl StoredModules {
         self.remove_of(key, Some(&tenant_of(by)))
     }
 
-    #[doc(hidden)]
     pub fn remove_of(&self, key: &ModuleKey, by: Option<&Tenant>) -> Result<bool, StoredError> {
         self.change(|index| {
             let digest = self.find(key)?;
@@ -339,7 +335,6 @@ impl StoredModules {
     }
 
     /// Returns the modules that a tenant has added.
-    #[doc(hidden)]
     pub fn added_by(&self, tenant: &Tenant) -> Result<Vec<Digest>, StoredError> {
         self.read_index(|index| {
             let own = index.modules().filter(|(_, module)| module.adders().contains(tenant));

@@ -17,8 +17,8 @@ use super::proof::{self, VideoProof};
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_jobs::job::{LimitsChoice, MUX, PolicyChoice};
-use compute_remote::{BatchClient, of_workload, run_one};
-use compute_runner::batch::{BatchFile, BatchRequest};
+use compute_remote::{BatchClient, run_one};
+use compute_runner::batch::{BatchFile, BatchJob, BatchRequest};
 use compute_runner::{JobBacklog, RunAnswer};
 use compute_split::driver::{PartDriver, PartEvent, PartPlan, PlannedPart, ReadyPart};
 use compute_split::recipe::Recipe;
@@ -168,12 +168,9 @@ impl VideoConverter {
         let copy = slice.or(video.is_upload.then_some(video.source));
         let copy = copy.map(std::path::absolute).transpose()?;
         let file = BatchFile { known_output, ..BatchFile::new(video.source.to_owned(), copy) };
-        let request = BatchRequest {
-            limits: self.limits,
-            no_cache: self.no_cache,
-            with_compiling: false,
-            ..of_workload(step.module()?, vec![file], &step.args)
-        };
+        let job = BatchJob::of_workload(step.module()?, &step.args);
+        let mut request = BatchRequest::new(BatchJob { limits: self.limits, ..job }, vec![file]);
+        request.options.no_cache = self.no_cache;
         let request = self.policy.iter().fold(request, BatchRequest::with_policy);
         let answer = run_one(&self.client, request).await?;
         match answer.result.outcome.is_done() {

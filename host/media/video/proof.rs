@@ -14,8 +14,7 @@ use super::plan::{Plan, PlannedStep};
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_built_in::MUX;
-use compute_proof::SliceProof;
-use compute_sandbox::WorldSettings;
+use compute_proof::{JobWorld, SliceProof};
 use compute_split::checks::{check_outputs, digest_of_file};
 use compute_split::container::ProofContainer;
 use compute_split::recipe::{Piece, Recipe};
@@ -110,7 +109,7 @@ impl VideoProof {
         let steps = [&split].into_iter().chain(plan.jobs.iter().map(|job| &job.step));
         for (step, proof) in steps.chain([&plan.last]).zip(self.proofs()) {
             let job = proof.job();
-            let is_plain = job.assets.is_empty() && job.world == (&WorldSettings::default()).into();
+            let is_plain = job.assets.is_empty() && job.world == JobWorld::default();
             ensure!(
                 is_plain && job.args == Digest::of(&step.args()) && proof.outcome().is_done(),
                 "one of its jobs has failed, or belongs to another conversion"

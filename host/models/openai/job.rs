@@ -25,7 +25,6 @@ use compute_jobs::job::{
 use compute_runner::defaults::PolicyRefusal;
 use compute_runner::policy_warning::PolicyWarning;
 use compute_runner::{RunAnswer, RunError};
-use compute_sandbox::WorldSettings;
 use compute_tasks::routes::remedy::Remedies;
 use compute_tasks::routes::slices::{guest_failed, of_run};
 use compute_tasks::runs::check_limits;
@@ -100,12 +99,11 @@ impl ModelJob {
             let Allowance { limits, timeout_ms } = limits.or(max);
             let is_admin = sender.holds(Permission::Admin);
             let remedies = Remedies { is_admin, max, used: limits.into(), timeout_ms };
-            let asset_names = record.files.iter().map(|file| file.name.clone()).collect();
             let settings = RunSettings {
                 args: args.into_bytes().into(),
                 assets,
                 limits,
-                world: Arc::new(WorldSettings { asset_names, ..WorldSettings::default() }),
+                world: Arc::default(),
             };
             let options = RunOptions {
                 tenant: sender.tenant,

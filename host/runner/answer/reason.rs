@@ -24,7 +24,6 @@ pub fn reason_of(outcome: Outcome, log: &[u8]) -> String {
 }
 
 /// Returns the remarks of the node at the end of a log.
-#[doc(hidden)]
 pub fn remarks_in(log: &[u8]) -> Vec<String> {
     let log = String::from_utf8_lossy(log);
     let remarks = log.lines().rev().map_while(|line| line.strip_prefix(REMARK));
@@ -34,7 +33,6 @@ pub fn remarks_in(log: &[u8]) -> Vec<String> {
 }
 
 /// Returns the last panic of a guest in Rust, as `src/main.rs:1:2: message`.
-#[doc(hidden)]
 pub fn panic_in(log: &[u8]) -> Option<String> {
     let log = String::from_utf8_lossy(log);
     let lines = Vec::from_iter(log.lines());

@@ -1,5 +1,6 @@
 //! The files of a batch as requests, for this node's runner or for a remote.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,14 +9,17 @@ use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
 use compute_jobs::job::{
-    Allowance, Asset, JobSpec, PolicyChoice, Reuse, RunNames, RunOptions, RunRequest, RunSettings,
-    Slice, SliceError, SliceId, USER_NAMES, Workload, open_asset,
+    Allowance, Asset, JobSpec, Reuse, RunNames, RunOptions, RunRequest, RunSettings, Slice,
+    SliceError, SliceId, USER_NAMES, Workload, open_asset,
 };
 use compute_jobs::modules::ModuleKey;
-use compute_sandbox::WorldSettings;
+use compute_sandbox::JobInput;
 
-use super::{AssetSource, BatchError, BatchFile, BatchRequest, Failure, StoredAssets};
+use super::{AssetSource, BatchAsset, BatchError, BatchFile, BatchRequest, Failure, StoredAssets};
 use crate::RunError;
+
+/// The log of a process has room for the remark for which `exec --write` refuses its changes.
+const PROCESS_LOG_BYTES_MIN: u64 = 4 << 10;
 
 pub struct ReadySlice {
     /// Name of the slice in messages.
@@ -25,18 +29,6 @@ pub struct ReadySlice {
 }
 
 impl BatchRequest {
-    /// Makes the request a part of a job with this policy.
-    #[must_use]
-    pub fn with_policy(self, policy: &PolicyChoice) -> Self {
-        Self { policy: policy.clone(), with_warning: true, ..self }
-    }
-
-    /// Keeps a run on the node that is a part of no job, such as an estimate for a remote.
-    #[must_use]
-    pub fn kept_here(self) -> Self {
-        Self { policy: PolicyChoice::HERE, with_warning: false, ..self }
-    }
-
     /// Reads the assets, and returns a request for each file of at most `bytes_max` bytes. Without
     /// `workload`, the name of each file selects one.
     pub fn slices(
@@ -47,26 +39,30 @@ impl BatchRequest {
         stored: &dyn StoredAssets,
         bytes_max: u64,
     ) -> Result<Vec<ReadySlice>, BatchError> {
-        let asset_names = self.assets.iter().map(|(name, _)| name.clone()).collect();
-        let world = Arc::new(WorldSettings { asset_names, ..self.world });
+        let Self { job, files, options: own, wanted: _ } = self;
         let nodes = NodeFiles::default();
-        let assets = read_assets(self.assets, stored, &nodes)?;
-        let Allowance { mut limits, timeout_ms } = self.limits.or(allowance);
-        limits.output_bytes = self.output_bytes.unwrap_or(limits.output_bytes);
-        let settings = RunSettings { args: self.args.0.into(), assets, limits, world };
+        let assets = job.assets.into_iter().map(|asset| asset.read(stored, &nodes));
+        let assets = assets.collect::<Result<_, _>>()?;
+        let Allowance { mut limits, timeout_ms } = job.limits.or(allowance);
+        limits.output_bytes = job.output_bytes.unwrap_or(limits.output_bytes);
+        if job.world.is_process() {
+            limits.log_bytes = limits.log_bytes.max(PROCESS_LOG_BYTES_MIN);
+        }
+        let settings =
+            RunSettings { args: job.args.0.into(), assets, limits, world: job.world.into() };
         let options = RunOptions {
-            id: self.id.map(|id| id.parse::<SliceId>()).transpose()?,
-            reuse: if self.no_cache { Reuse::Never } else { Reuse::Allowed },
+            id: own.id.map(|id| id.parse::<SliceId>()).transpose()?,
+            reuse: if own.no_cache { Reuse::Never } else { Reuse::Allowed },
             timeout: Some(Duration::from_millis(timeout_ms)),
-            unpinned: self.unpinned,
+            unpinned: job.unpinned,
             ..options
         };
-        let key = self.guest_name.parse::<ModuleKey>().ok();
+        let key = job.guest_name.parse::<ModuleKey>().ok();
         let module_name = match (&key, &workload) {
             (Some(key), Some(Workload::Stored(digest))) => key.name_in_runs(digest),
             _ => None,
         };
-        let slices = self.files.into_iter().map(|file| {
+        let slices = files.into_iter().map(|file| {
             let BatchFile { path, copy, known_output, parts, input_name } = file;
             let name = path.into_path();
             // The command has made a copy itself.
@@ -86,7 +82,7 @@ impl BatchRequest {
                 let workload = workload.ok_or_else(|| unknown_workload(&name))?;
                 let mut job = JobSpec { workload, settings: settings.clone() }.completed();
                 if let Some(name) = &input_name {
-                    Arc::make_mut(&mut job.settings.world).name_input(name);
+                    Arc::make_mut(&mut job.settings.world).input = JobInput::with_alias(name);
                 }
                 Ok(RunRequest { job, slice, options: options.clone() })
             };
@@ -97,29 +93,27 @@ impl BatchRequest {
     }
 }
 
-/// Reads the assets: from the node's state, from a file, or from the command itself.
-fn read_assets(
-    assets: Vec<(String, AssetSource)>,
-    stored: &dyn StoredAssets,
-    nodes: &NodeFiles,
-) -> Result<Vec<Asset>, BatchError> {
-    let read = |(name, source)| {
-        let path = match source {
-            AssetSource::Inline(bytes) => return Ok(Asset::new(bytes.0)),
-            AssetSource::OnRemote(digest) => {
-                let cause =
-                    std::io::Error::other("only the remote has this model; add it here too");
-                let path = digest.to_string().into();
-                return stored.asset_of(&digest).ok_or(BatchError::Asset { name, path, cause });
+impl BatchAsset {
+    /// Reads the asset: from the node's state, from a file, or from the command itself.
+    pub fn read(self, stored: &dyn StoredAssets, nodes: &NodeFiles) -> Result<Asset, BatchError> {
+        let Self { name, source } = self;
+        let unreadable = |path, cause| BatchError::Asset { name: name.clone(), path, cause };
+        let asset = match source {
+            AssetSource::Inline(bytes) => Asset::new(bytes.0),
+            AssetSource::OnRemote(digest) => stored.asset_of(&digest).ok_or_else(|| {
+                let cause = io::Error::other("only the remote has this model; add it here too");
+                unreadable(digest.to_string().into(), cause)
+            })?,
+            AssetSource::File(path) => {
+                let path = path.into_path();
+                match stored.asset_at(&path) {
+                    Some(asset) => asset,
+                    None => open_asset(&path, nodes).map_err(|cause| unreadable(path, cause))?,
+                }
             }
-            AssetSource::File(path) => path.into_path(),
         };
-        if let Some(asset) = stored.asset_at(&path) {
-            return Ok(asset);
-        }
-        open_asset(&path, nodes).map_err(|cause| BatchError::Asset { name, path, cause })
-    };
-    assets.into_iter().map(read).collect()
+        Ok(asset.named(&name))
+    }
 }
 
 pub fn slice_failure(file: &Path, error: &RunError) -> Failure {

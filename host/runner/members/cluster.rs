@@ -44,19 +44,16 @@ pub trait ClusterRunner: Send + Sync {
     fn is_ready(&self) -> bool;
 
     /// Returns whether a machine is there that the policy of `request` allows.
-    #[doc(hidden)]
     fn is_ready_for(&self, _request: &RunRequest) -> bool {
         self.is_ready()
     }
 
     /// Watches the number of guests that the machines run at once. Each new machine is a change.
-    #[doc(hidden)]
     fn cores(&self) -> Option<watch::Receiver<usize>> {
         None
     }
 
     /// Returns the number of runs that wait for a machine.
-    #[doc(hidden)]
     fn waiting(&self) -> u64 {
         0
     }
@@ -66,7 +63,6 @@ pub trait ClusterRunner: Send + Sync {
 
     /// Does the same for a run whose buyer can pay only for so much gas, which is below its limit.
     /// Declines it if it needs more.
-    #[doc(hidden)]
     fn run_within(&self, _run: ClusterRun, _gas_allowed: u64) -> ClusterAnswerFuture<'_> {
         Box::pin(async { ClusterAnswer::Declined })
     }
@@ -74,13 +70,11 @@ pub trait ClusterRunner: Send + Sync {
     /// Gives no more work to the machines of an owner, because one has signed a false proof.
     fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
 
-    #[doc(hidden)]
     fn has_expelled(&self, _owner: &OwnerName) -> bool {
         false
     }
 
     /// Returns the verdict of independent engines on the proof of a run.
-    #[doc(hidden)]
     fn verdict(&self, _run: ClusterRun, _proof: SliceProof) -> BoxFuture<'_, Verdict> {
         Box::pin(async { Verdict::Unverifiable("the cluster has no referee".to_owned()) })
     }
@@ -138,7 +132,6 @@ impl WorkloadRunner {
     }
 
     /// Calls [`ClusterRunner::blame`], if there are other machines.
-    #[doc(hidden)]
     pub fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {
         self.0.cluster.get().into_iter().for_each(|cluster| cluster.blame(owner, proof, why));
     }

@@ -73,14 +73,12 @@ impl RunnerCore {
 
 impl WorkloadRunner {
     /// Lets the runner tell the node's former keys from those of members.
-    #[doc(hidden)]
     pub fn set_keyring(&self, keyring: Keyring) {
         let _ = self.0.keyring.set(keyring);
     }
 
     /// Returns the proof of the member that ran the slice; of a quorum, that of its first owner.
     /// May wait for the disk.
-    #[doc(hidden)]
     pub fn member_proof(
         &self,
         tenant: &Tenant,
@@ -92,7 +90,6 @@ impl WorkloadRunner {
 
     /// Signs the proofs of members among `stored`, which must come from the node's own state.
     /// Returns whether there were any.
-    #[doc(hidden)]
     pub fn sign_for_members<'a>(&self, stored: impl Iterator<Item = &'a mut SliceProof>) -> bool {
         let mut has_signed = false;
         for proof in stored.filter(|proof| self.0.is_of_member(proof)) {

@@ -21,7 +21,6 @@ const AT_ONCE: usize = 4_096;
 pub struct StoredResults(Weak<RunnerCore>);
 
 impl WorkloadRunner {
-    #[doc(hidden)]
     pub fn stored_results(&self) -> StoredResults {
         StoredResults(Arc::downgrade(&self.0))
     }

@@ -7,7 +7,7 @@ use compute_base::key::NodeKey;
 use compute_base::storage::WriteBatch;
 use compute_proof::{Blob, Claim, Job, Observed};
 use compute_sandbox::limits::{Limits, Usage};
-use compute_sandbox::{Execution, Outcome, WorldSettings};
+use compute_sandbox::{Execution, Outcome};
 
 use super::*;
 
@@ -18,7 +18,7 @@ pub fn proof(id: &SliceId, input: &[u8]) -> SliceProof {
         workload: "transcode".to_owned(),
         module: digest,
         input: Blob { blake3: Digest::of(input), bytes: input.len() as u64 },
-        world: (&WorldSettings::default()).into(),
+        world: Default::default(),
         args: digest,
         limits: Limits::DEFAULT.into(),
         assets: vec![],

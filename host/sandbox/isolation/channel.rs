@@ -76,6 +76,7 @@ impl StartRun {
 
 #[derive(Serialize, Deserialize)]
 pub struct AssetHeader {
+    pub name: Option<String>,
     pub digest: [u8; 32],
     pub bytes: u64,
     /// Whether the bytes follow. Otherwise the worker maps them, or has them from its last run.
@@ -166,8 +167,8 @@ pub enum RunFault {
 impl From<RunFault> for SandboxError {
     fn from(fault: RunFault) -> Self {
         match fault {
-            RunFault::Deadline { log } => Self::Deadline.with_log(log),
-            RunFault::Cancelled { log } => Self::Cancelled.with_log(log),
+            RunFault::Deadline { log } => Self::Deadline { log },
+            RunFault::Cancelled { log } => Self::Cancelled { log },
             RunFault::HostMemory => Self::HostMemory,
             RunFault::Engine(message) => Self::Engine(message),
         }

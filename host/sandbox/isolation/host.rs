@@ -27,11 +27,11 @@ use crate::error::{SandboxError, WorkerError};
 use crate::mapped::{MappedFiles, is_mapped};
 use crate::priority::Priority;
 use crate::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotKey, SnapshotWanted, snapshot_file};
-use crate::streaming::{OutputListener, streamed_bytes_max};
+use crate::streaming::streamed_bytes_max;
 use crate::worker::{Hello, HelloError};
 use compute_world::asset::Asset;
 use compute_world::interrupt::InputError;
-use compute_world::invocation::Invocation;
+use compute_world::invocation::{Invocation, OutputListener};
 use compute_world::limits::{Limits, Usage};
 use compute_world::outcome::Outcome;
 use compute_world::run::{Execution, GuestEnd, LastState};
@@ -191,13 +191,12 @@ impl WorkerProcess {
         self.channel.shared.numbers().is_restored.load(Ordering::Relaxed) != 0
     }
 
-    /// Runs the worker's module, which may leave a snapshot of `snapshot_max` bytes, while
-    /// `listener` receives its output. The second value says whether the worker can run it again.
+    /// Runs the worker's module, which may leave a snapshot of `snapshot_max` bytes. The second
+    /// value says whether the worker can run it again.
     pub fn run(
         &mut self,
         invocation: Invocation,
         snapshot_max: u64,
-        listener: Option<&OutputListener>,
     ) -> (Result<Execution, SandboxError>, bool) {
         let (limits, control) = (invocation.limits, invocation.control.clone());
         // The worker sets it again if this run begins from a snapshot.
@@ -209,13 +208,13 @@ impl WorkerProcess {
             // Another worker prepares the common snapshot.
             self.common = None;
             let error = SandboxError::MemoryLimitTooHigh(limits.memory_bytes);
-            return (Err(if is_cancelled { SandboxError::Cancelled } else { error }), true);
+            return (Err(if is_cancelled { SandboxError::CANCELLED } else { error }), true);
         }
         let snapshot = SnapshotKey::of(&invocation);
         self.channel.stream().watch_run(control, limits.gas, self.common.clone());
         // The last run may have been cancelled.
         self.channel.shared.numbers().cancelled.store(0, Ordering::Relaxed);
-        let result = self.exchange(invocation, snapshot_max, listener);
+        let result = self.exchange(invocation, snapshot_max);
         let bytes = self.channel.shared.numbers().snapshot_bytes.load(Ordering::Relaxed);
         // More is a lie of the worker, and would end the workers of others.
         self.snapshot = (bytes > 0).then_some((snapshot, bytes.min(SNAPSHOT_BYTES_MAX)));
@@ -235,7 +234,7 @@ impl WorkerProcess {
             Err(WorkerFailure::Reported(error)) => {
                 // Any other error may come from the state of the worker, and happen again.
                 let is_the_callers =
-                    matches!(error, SandboxError::Deadline | SandboxError::Cancelled);
+                    matches!(error, SandboxError::Deadline { .. } | SandboxError::Cancelled { .. });
                 (Err(error), is_reusable && is_the_callers)
             }
             Err(WorkerFailure::Lost(error)) => (Err(error), false),
@@ -252,7 +251,6 @@ impl WorkerProcess {
         &mut self,
         invocation: Invocation,
         snapshot_max: u64,
-        listener: Option<&OutputListener>,
     ) -> Result<GuestEnd, WorkerFailure> {
         let Invocation {
             mut input,
@@ -264,9 +262,11 @@ impl WorkerProcess {
             trace: _,
             tenant: _,
             may_use_snapshot,
+            listener,
         } = invocation;
         let known = std::mem::take(&mut self.assets);
         let header = |asset: &Asset| AssetHeader {
+            name: asset.name().map(str::to_owned),
             digest: *asset.digest().as_bytes(),
             bytes: asset.bytes().len() as u64,
             is_sent: !known.contains(&asset.digest()),
@@ -313,7 +313,12 @@ impl WorkerProcess {
         if start.has_first_part {
             feed.prepare_next(WindowHalf::Second);
         }
-        self.serve(&mut feed, limits, listener, streamed_bytes_max(&world.settings, &limits))
+        self.serve(
+            &mut feed,
+            limits,
+            listener.as_ref(),
+            streamed_bytes_max(&world.settings, &limits),
+        )
     }
 
     /// Gives the worker its input, and the listener the output, until the run has ended.

@@ -24,10 +24,8 @@ use crate::error::{SandboxError, WorkerError};
 use crate::mapped::MappedFiles;
 use crate::priority::Priority;
 use crate::snapshot::{SnapshotKey, SnapshotStore, StoredSnapshot};
-use crate::streaming::OutputListener;
 use compute_world::invocation::Invocation;
 use compute_world::run::Execution;
-use compute_world::world::ROOT_TREE;
 
 /// Which runs share a process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -247,14 +245,12 @@ impl WorkerPool {
         }
     }
 
-    /// Runs the module `digest`, whose native code is `code`, in a worker. `listener` receives the
-    /// output while the guest writes it.
+    /// Runs the module `digest`, whose native code is `code`, in a worker.
     pub fn run(
         &self,
         code: &CodeFile,
         digest: Digest,
         mut invocation: Invocation,
-        listener: Option<&OutputListener>,
     ) -> Result<Execution, SandboxError> {
         if invocation.trace.is_some() {
             // The verifier traces guests in processes of its own.
@@ -274,7 +270,7 @@ impl WorkerPool {
             ..=SNAPSHOT_BYTES => SNAPSHOT_BYTES,
             _ => (available_memory() / 2).max(SNAPSHOT_BYTES),
         };
-        let (result, is_reusable) = process.run(invocation, snapshot_max, listener);
+        let (result, is_reusable) = process.run(invocation, snapshot_max);
         self.restored.fetch_add(process.was_restored().into(), Ordering::Relaxed);
         if let Err(error) = &result {
             self.record_death(&key, error);
@@ -319,7 +315,7 @@ impl WorkerPool {
                 PreparationRole::Wait => {}
             }
             if invocation.control.is_cancelled.load(Ordering::Relaxed) {
-                return Err(SandboxError::Cancelled);
+                return Err(SandboxError::CANCELLED);
             }
             std::thread::sleep(CHECK_EVERY);
         };
@@ -341,7 +337,7 @@ impl WorkerPool {
     /// Returns the place of a run's snapshot in the store. A token's jobs would displace the
     /// owner's, and a prepared model is as large as its files.
     fn stored(&self, module: &Digest, invocation: &Invocation) -> Option<StoredSnapshot> {
-        let has_root = invocation.world.settings.asset_names.iter().any(|name| name == ROOT_TREE);
+        let has_root = invocation.assets.iter().any(|asset| asset.is_root_tree());
         let store = self.snapshots.clone().filter(|_| has_root && invocation.tenant.is_empty())?;
         let job = SnapshotKey::of(invocation).to_bytes().ok()?;
         Some(StoredSnapshot::new(store, &[module.as_bytes(), self.settings.as_bytes(), &job]))

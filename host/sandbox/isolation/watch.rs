@@ -158,14 +158,14 @@ impl WatchedStream {
             self.shared.numbers().cancelled.store(1, Ordering::Relaxed);
         }
         if watch.kill_at.is_some_and(|kill_at| now >= kill_at) {
-            watch.error = Some(SandboxError::Cancelled);
+            watch.error = Some(SandboxError::CANCELLED);
             return Err(io::ErrorKind::TimedOut.into());
         }
         if now >= watch.check_at {
             watch.check_at = now + GRACE;
             let timeout = watch.watchdog.check();
             if timeout == Some(Timeout::Late) && watch.is_run {
-                watch.error = Some(SandboxError::Deadline);
+                watch.error = Some(SandboxError::DEADLINE);
             }
             if timeout.is_some() {
                 return Err(io::ErrorKind::TimedOut.into());

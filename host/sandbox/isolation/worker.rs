@@ -28,9 +28,7 @@ use crate::guest_engine::{GuestEngine, LoadedProgram};
 use crate::mapped::receive_assets;
 use crate::native::NativeCode;
 use crate::snapshot::{SnapshotMemory, SnapshotProgram, SnapshotWanted, run_with_hidden_state};
-use crate::streaming::{OutputListener, with_listener};
 use crate::threads::with_guest_stack;
-use crate::timeout_log::with_timeout_log;
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
 use compute_world::asset::{Asset, SharedBytes};
 use compute_world::decoder_run::DecoderResources;
@@ -38,7 +36,7 @@ use compute_world::gas_meter::RunControl;
 use compute_world::gate::Admitted;
 use compute_world::input::{Input, NoInput};
 use compute_world::interrupt::InputError;
-use compute_world::invocation::Invocation;
+use compute_world::invocation::{Invocation, OutputListener};
 use compute_world::limits::Limits;
 use compute_world::world::WorldStart;
 
@@ -234,7 +232,7 @@ struct Worker<'a> {
 
 impl Worker<'_> {
     fn serve_run(&mut self) -> io::Result<()> {
-        let (invocation, wanted, listener) = self.receive_run()?;
+        let (invocation, wanted) = self.receive_run()?;
         let shared = self.channel.lock().shared.clone();
         let numbers = shared.numbers();
         let started = |snapshot_bytes, is_shared: bool| {
@@ -247,7 +245,7 @@ impl Worker<'_> {
             }
         };
         let ServedProgram { engine, program, snapshots, .. } = &mut self.loaded;
-        let run = || match (snapshots.as_mut(), wanted) {
+        let (result, is_restored) = match (snapshots.as_mut(), wanted) {
             (Some(snapshots), Some(wanted)) => {
                 snapshots.run(engine, program, invocation, wanted, started)
             }
@@ -256,7 +254,6 @@ impl Worker<'_> {
             }
             _ => (engine.run(program, invocation), false),
         };
-        let ((result, is_restored), log) = with_timeout_log(|| with_listener(listener, run));
         let mut channel = self.channel.lock();
         numbers.is_restored.store(is_restored.into(), Ordering::Relaxed);
         let snapshot_bytes = snapshots.as_ref().map_or(0, SnapshotProgram::bytes);
@@ -286,8 +283,8 @@ impl Worker<'_> {
                 channel.queue_bytes(&end.log)?;
             }
             Err(error) => channel.queue(&WorkerMessage::Failed(match error {
-                SandboxError::Deadline => RunFault::Deadline { log },
-                SandboxError::Cancelled => RunFault::Cancelled { log },
+                SandboxError::Deadline { log } => RunFault::Deadline { log },
+                SandboxError::Cancelled { log } => RunFault::Cancelled { log },
                 SandboxError::HostMemory => RunFault::HostMemory,
                 error => RunFault::Engine(error.to_string()),
             }))?,
@@ -299,8 +296,8 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Receives a run, and says which snapshot it may leave, and the listener of its output.
-    fn receive_run(&mut self) -> io::Result<ReceivedRun> {
+    /// Receives a run, and says which snapshot it may leave.
+    fn receive_run(&mut self) -> io::Result<(Invocation, Option<SnapshotWanted>)> {
         let mut channel = self.channel.lock();
         let start: StartRun = channel.receive()?;
         let deadline = start.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
@@ -308,13 +305,15 @@ impl Worker<'_> {
         let mut assets = Vec::new();
         for header in start.assets {
             let digest = Digest::from(header.digest);
-            assets.push(match self.assets.get(&digest) {
+            let mut asset = match self.assets.get(&digest) {
                 _ if header.is_sent => {
                     Asset::known(SharedBytes::of(channel.receive_bytes(header.bytes)?), digest)
                 }
                 Some(asset) => asset.clone(),
                 None => return Err(invalid("the worker does not have this asset")),
-            });
+            };
+            asset.set_name(header.name.as_deref());
+            assets.push(asset);
         }
         self.assets = assets.iter().map(|asset| (asset.digest(), asset.clone())).collect();
         let is_short = start.input_bytes <= INLINE_BYTES_MAX;
@@ -336,23 +335,21 @@ impl Worker<'_> {
             random_key: start.random_key.map(Digest::from),
             unpinned: start.unpinned,
         };
+        let listener = start.is_streamed.then(|| {
+            let channel = self.channel.clone();
+            Arc::new(move |output: &[u8]| pass_on(&channel, output)) as OutputListener
+        });
         let invocation = Invocation {
             world,
+            listener,
             args: args.into(),
             assets: assets.into(),
             control: RunControl { deadline, ..self.control.clone() },
             ..Invocation::new(Box::new(input), start.limits)
         };
-        let listener = start.is_streamed.then(|| {
-            let channel = self.channel.clone();
-            Arc::new(move |output: &[u8]| pass_on(&channel, output)) as OutputListener
-        });
-        Ok((invocation, start.snapshot, listener))
+        Ok((invocation, start.snapshot))
     }
 }
-
-/// A run, the snapshot that it may leave, and the listener of its output.
-type ReceivedRun = (Invocation, Option<SnapshotWanted>, Option<OutputListener>);
 
 fn wait_until_stored(channel: &mut WorkerChannel) -> io::Result<()> {
     channel.queue(&WorkerMessage::Prepared)?;

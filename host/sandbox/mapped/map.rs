@@ -169,8 +169,13 @@ pub fn without_changes(asset: &Asset) -> Result<Asset, SandboxError> {
     let file = file_of(asset).filter(|file| file.users_path.is_some());
     let Some((owner, file)) = owner.zip(file) else { return Ok(asset.clone()) };
     let mut kept = owner.copy.lock();
+    let with_name = |copy: &Asset| {
+        let mut copy = copy.clone();
+        copy.set_name(asset.name());
+        copy
+    };
     if let Some(copy) = &*kept {
-        return Ok(copy.clone());
+        return Ok(with_name(copy));
     }
     let copy = map_copy(&file.file, file.bytes(), &HashThreads::for_each_core());
     file.check()?;
@@ -178,5 +183,5 @@ pub fn without_changes(asset: &Asset) -> Result<Asset, SandboxError> {
         io::ErrorKind::OutOfMemory => SandboxError::HostMemory,
         _ => SandboxError::Engine(format!("cannot copy an asset: {error}")),
     })?;
-    Ok(kept.insert(copy).clone())
+    Ok(with_name(kept.insert(copy)))
 }

@@ -14,11 +14,9 @@ use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::schema::{BinarySchema, DigestSchema};
-use compute_jobs::job::{RunSettings, limits_of};
+use compute_jobs::job::RunSettings;
 use compute_market::{Dispute, DisputeError, DisputeRuling};
 use compute_proof::{JSON_BYTES_MAX, SliceProof};
-use compute_sandbox::WorldSettings;
-use compute_sandbox::limits::Limits;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, OpenApi, ToSchema};
 
@@ -101,12 +99,8 @@ async fn dispute(
     let Upload { slice: ReceivedSlice { slice, file }, args, assets, memory } =
         receive_form(&slices, &tenant, memory, form, sink).await?;
     let environment = env.join("\0").into_bytes();
-    let settings = RunSettings {
-        args: args.join(&0).into(),
-        assets: assets.into_iter().map(|asset| asset.content).collect(),
-        limits: limits_of(proof.job().limits, Limits::DEFAULT),
-        world: WorldSettings { environment, ..proof.job().world.settings() }.into(),
-    };
+    let assets = assets.into_iter().map(|asset| asset.content).collect();
+    let settings = RunSettings::of_job(proof.job(), args.join(&0), environment, assets);
     let permit = judge.permit(&tenant).await?;
     // From here on the dispute reaches its end, and is paid for, even if the client leaves.
     let ruling = blocking(move || {

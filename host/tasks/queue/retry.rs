@@ -113,14 +113,9 @@ fn is_transient(error: &RunError) -> bool {
             ModulesError::Sandbox(error) => may_pass_in_sandbox(error),
             ModulesError::Stored(error) => matches!(error, StoredError::Io { .. }),
             ModulesError::Busy(_) => true,
-            ModulesError::NotAModule(_)
-            | ModulesError::Refused(_)
-            | ModulesError::NoLongerAdmitted(_) => false,
+            _ => false,
         },
-        RunError::SliceIdConflict(_)
-        | RunError::Job(_)
-        | RunError::NotReproduced(_)
-        | RunError::Contradiction(_) => false,
+        _ => false,
     }
 }
 
@@ -134,14 +129,14 @@ const fn may_pass_in_sandbox(error: &SandboxError) -> bool {
         | SandboxError::HostMemory
         | SandboxError::CodeMemory(_)
         | SandboxError::Input(InputError::Io(_))
-        | SandboxError::Cancelled => true,
+        | SandboxError::Cancelled { .. } => true,
         SandboxError::Meter(_)
         | SandboxError::Compile(_)
         | SandboxError::CompileLimit { .. }
         | SandboxError::MemoryLimitTooHigh(_)
         | SandboxError::Input(InputError::Changed)
         | SandboxError::AssetChanged(_)
-        | SandboxError::Deadline
+        | SandboxError::Deadline { .. }
         | SandboxError::BeyondClaim(_) => false,
     }
 }
@@ -176,7 +171,7 @@ mod tests {
             ),
             (RunError::Slice(SliceError::Changed { path: path() }), false, "task_damaged"),
             (RunError::Lost, true, "lost"),
-            (RunError::Sandbox(SandboxError::Deadline), false, "deadline"),
+            (RunError::Sandbox(SandboxError::DEADLINE), false, "deadline"),
             (RunError::SliceIdConflict("x".parse().unwrap()), false, "slice_id_conflict"),
         ] {
             let AttemptError { retry, code: found, message, .. } =

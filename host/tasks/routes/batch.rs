@@ -42,7 +42,7 @@ async fn run(
     request: BatchRequest,
     events: &mpsc::Sender<BatchEvent>,
 ) -> Result<(), Failure> {
-    let compiling = request.with_compiling.then(|| {
+    let compiling = {
         let (runner, events) = (service.runner.clone(), events.clone());
         tokio::spawn(async move {
             tokio::time::sleep(COMPILING_AFTER).await;
@@ -50,14 +50,12 @@ async fn run(
                 let _ = events.send(BatchEvent::Compiling).await;
             }
         })
-    });
+    };
     let SliceService { runner, stored_assets, defaults, .. } = service.clone();
     let node = BatchRunner::of_owner(runner, stored_assets, defaults);
     // Reading assets and compiling block on the disk.
     let batch = block_in_place(|| Batch::open(request, &node));
-    if let Some(compiling) = compiling {
-        compiling.abort();
-    }
+    compiling.abort();
     let batch = batch.map_err(|error| Failure::new(error.code(), &error))?;
     let send_all = async {
         if let Some(warning) = batch.warning.clone() {

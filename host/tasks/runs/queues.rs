@@ -150,7 +150,6 @@ type StoreFuture<T> = BoxFuture<'static, Result<T, TaskStoreError>>;
 
 impl<K: ListedKind> Queue<K> {
     /// Returns the `reason` in the status of a task whose result is withdrawn.
-    #[doc(hidden)]
     pub async fn withdrawal(
         self: &Arc<Self>,
         pools: &ServicePools,

@@ -289,7 +289,7 @@ impl<'a> PackContents<'a> {
             }
             JobFileRole::Arguments => Asset::new(parts.args(evidence, claimed)?),
             JobFileRole::Environment => {
-                let found = Asset::new(parts.world(evidence, job).environment);
+                let found = Asset::new(parts.world(evidence, job, &mut []).environment);
                 if found.digest() != file.digest {
                     let why = "the job's environment is not here; name its variables by --env";
                     return Err(Verdict::NotComparable(why.into()));

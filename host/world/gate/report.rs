@@ -120,7 +120,6 @@ impl GateReport {
     }
 
     /// Returns the first broken rule and its remedy, in one line. It also tells of a library.
-    #[doc(hidden)]
     pub fn reason(&self) -> Option<String> {
         let first = self.refusals.first()?;
         let library = self.library_advice().filter(|_| !is_of_library(first));
@@ -129,7 +128,6 @@ impl GateReport {
     }
 
     /// Returns the advice for one of the refusals.
-    #[doc(hidden)]
     pub fn remedy(&self, refusal: &Refusal) -> String {
         let library = is_of_library(refusal).then(|| self.library_advice()).flatten();
         library.unwrap_or_else(|| refusal.hint().to_owned())

@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::ops::Range;
 
 use crate::abi::{HostCall, HostResult, HostState};
+use crate::asset::root_tree_of;
 use crate::interrupt::HostInterrupt;
 use crate::memory::{GuestMemory, pieces};
 use crate::outcome::Outcome;
@@ -66,7 +67,7 @@ impl HostState {
         let mut scratch = Vec::new();
         let mut entries = entries_of(&streams);
         if let Some(world) = &self.world {
-            let first = world.first_files(world.start.root_among(&self.assets));
+            let first = world.first_files(root_tree_of(&self.assets));
             add_changes(world, &first, &mut entries)?;
             scratch = world.new_in_scratch(&first);
             self.met.scratch = world.scratch_loss(&first);

@@ -3,7 +3,8 @@
 use crate::abi::{HostCall, HostState};
 use crate::memory::GuestMemory;
 use crate::world::{
-    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, FileTime, Inode, ROOT, WasiResult,
+    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, FileTime, Inode, OutputSource, ROOT,
+    WasiResult,
 };
 
 /// File types, as `wasi_snapshot_preview1` numbers them.
@@ -254,7 +255,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         }
         // The output `changes` has no times, so a file with a new one counts as written.
         if modified.is_some()
-            && self.run.world_start.settings.output.is_changes()
+            && self.run.world_start.settings.output == OutputSource::Changes
             && self.run.kind(inode) == ContentKind::File
         {
             self.charge_copy(inode)?;

@@ -2,7 +2,7 @@
 
 use super::paths::{COMPONENT_GAS, NODE_GAS};
 use crate::abi::{HostCall, HostResult};
-use crate::asset::Asset;
+use crate::asset::{Asset, root_tree_of};
 use crate::format::{NotAModule, format_of};
 use crate::interrupt::HostInterrupt;
 use crate::memory::GuestMemory;
@@ -41,12 +41,11 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         }
         let (start, assets) = (self.run.world_start.clone(), self.run.assets.clone());
         self.charge_gas(assets.len() as u64 * NODE_GAS)?;
-        let root = start.root_among(&assets);
-        let mut builder = WorldBuilder::new(start, assets.len());
-        if let Some(root) = root {
+        let mut builder = WorldBuilder::new(start, &assets);
+        if let Some(root) = root_tree_of(&assets) {
             self.unpack(root, &mut builder)?;
         }
-        self.run.world = Some(Box::new(builder.finish(assets.len())));
+        self.run.world = Some(Box::new(builder.finish(&assets)));
         Ok(())
     }
 

@@ -19,7 +19,7 @@ impl HostState {
     /// output is the output. Returns the state after the charge for it.
     pub fn take_output(&mut self, code: i32, state: MeterState) -> HostResult<MeterState> {
         let name = match self.world_start.settings.output.clone() {
-            OutputSource::Stdout => return Ok(state),
+            OutputSource::Stdout | OutputSource::Changes => return Ok(state),
             OutputSource::Tree => {
                 let world = self.world.take();
                 let packed = self.pack_output(world.as_ref().map(|world| &world.files), state);

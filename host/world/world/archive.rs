@@ -13,7 +13,6 @@ pub struct ArchiveEntry {
     /// Time of the last change in seconds since 1970; 0 if unknown.
     pub modified_s: u64,
     /// The permission bits, which no guest sees; 0 if unknown.
-    #[doc(hidden)]
     pub mode: u32,
     /// The file, directory or link at the path.
     pub content: ArchiveContent,

@@ -13,8 +13,8 @@ use super::errno::Errno;
 use super::file_bytes::FileBytes;
 use super::file_time::FileTime;
 use super::tree::{Content, ROOT};
-use super::{PROCESS_ASSETS, ROOT_TREE, World, WorldStart, WorldVersion, is_file_name};
-use crate::asset::Asset;
+use super::{PROCESS_ASSETS, World, WorldStart, WorldVersion, is_file_name};
+use crate::asset::{Asset, named_assets};
 
 pub(crate) struct WorldBuilder {
     world: World,
@@ -25,7 +25,7 @@ pub(crate) struct WorldBuilder {
 }
 
 impl WorldBuilder {
-    pub fn new(start: WorldStart, assets: usize) -> Self {
+    pub fn new(start: WorldStart, assets: &[Asset]) -> Self {
         let implied = [(ROOT, (ROOT, Vec::new()))].into();
         Self { world: World::new(start, assets), implied, given: BTreeMap::new() }
     }
@@ -84,7 +84,7 @@ impl WorldBuilder {
     }
 
     /// Completes the world. A file of the node is left out if the tree has its name, or no room.
-    pub fn finish(mut self, assets: usize) -> World {
+    pub fn finish(mut self, assets: &[Asset]) -> World {
         if self.world.start.settings.version >= WorldVersion::V4 {
             let _ = self.add_devices();
         }
@@ -106,10 +106,10 @@ impl WorldBuilder {
         Ok(())
     }
 
-    fn finish_process(&mut self, assets: usize) {
+    fn finish_process(&mut self, assets: &[Asset]) {
         let now = self.world.now();
         let scratch = self.enter(ROOT, b"tmp", now).ok();
-        let has_assets = self.world.start.settings.asset_names.iter().any(|it| it != ROOT_TREE);
+        let has_assets = named_assets(assets).iter().any(|asset| !asset.is_root_tree());
         if has_assets && self.world.add_assets(PROCESS_ASSETS, assets, now).is_ok() {
             self.world.files.unlist(ROOT, PROCESS_ASSETS.as_bytes());
         }
@@ -136,7 +136,7 @@ impl WorldBuilder {
 impl World {
     /// Builds the files with which this world began once more. `root` is its root tree.
     pub fn first_files(&self, root: Option<&Asset>) -> FirstFiles {
-        let mut builder = WorldBuilder::new(self.start.clone(), 0);
+        let mut builder = WorldBuilder::new(self.start.clone(), &[]);
         if let Some(root) = root {
             // Neither step fails: a world exists only after both have succeeded.
             let _ = read_archive::<ArchiveError>(root.bytes(), |entry| {
@@ -145,7 +145,7 @@ impl World {
             });
         }
         let (tops, has_top) = (builder.tops(), !builder.implied.contains_key(&ROOT));
-        let files = builder.finish(0).files;
+        let files = builder.finish(&[]).files;
         let top = files.remaining_directory(ROOT);
         let scratch =
             top.and_then(|top| top.find(b"tmp").filter(|_| top.find_listed(b"tmp").is_none()));

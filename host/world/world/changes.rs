@@ -73,7 +73,7 @@ impl World {
         let output_path = output_path(source);
         let taken = match source {
             OutputSource::File(name) => self.files.find_output(name).zip(taken),
-            OutputSource::Stdout | OutputSource::Tree => None,
+            OutputSource::Stdout | OutputSource::Tree | OutputSource::Changes => None,
         };
         let mut waiting = Vec::new();
         let mut tops = tops.iter();
@@ -112,7 +112,7 @@ impl World {
             }
             bytes_left = bytes_left.checked_sub(bytes.len() as u64).ok_or(TooManyChanges)?;
             // A file that was written again with the same bytes needs a new time, for `make`.
-            let is_rewritten = source.is_changes() && change == FileChange::Written;
+            let is_rewritten = *source == OutputSource::Changes && change == FileChange::Written;
             if is_rewritten || old.is_none() || state_of(old) != (change, bytes) {
                 path_bytes_left =
                     path_bytes_left.checked_sub(path.len() as u64).ok_or(TooManyChanges)?;

@@ -78,6 +78,15 @@ fn a_file_that_has_moved_to_the_scratch_directory_stays() {
 }
 
 #[test]
+fn a_short_limit_on_logs_hides_no_moved_file() {
+    let here = Workplace::new();
+    here.config("[limits]\nlog_bytes = 1\n");
+    here.file("p/a", "a");
+    assert_eq!(exec(&here, "--dir p::. --write", "rename a tmp/a").code, 125);
+    assert!(here.path("p/a").exists());
+}
+
+#[test]
 fn a_file_cannot_take_the_name_of_a_private_directory() {
     for (mode, code) in [(0o700, 125), (0o755, 0)] {
         let here = Workplace::new();

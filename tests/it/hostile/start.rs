@@ -184,11 +184,11 @@ fn an_expired_deadline_stops_the_run_before_its_start() {
         }
     };
     let served = sandbox().run(&sandbox().compile(&module).unwrap(), over());
-    assert!(matches!(served, Err(SandboxError::Deadline)));
+    assert!(matches!(served, Err(SandboxError::Deadline { .. })));
     let metered = meter::rewrite(module.wasm()).unwrap();
     for engine in EngineKind::ALL {
         let ended = Reference::new(engine, &metered).unwrap().run(over());
-        assert!(matches!(ended, Err(SandboxError::Deadline)), "{engine}");
+        assert!(matches!(ended, Err(SandboxError::Deadline { .. })), "{engine}");
     }
 }
 

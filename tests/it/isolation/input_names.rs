@@ -1,7 +1,7 @@
 //! Inputs with different names share a snapshot, unless `_initialize` could have seen one.
 
-use compute_sandbox::WorldSettings;
 use compute_sandbox::isolation::Isolation;
+use compute_sandbox::{JobInput, WorldSettings};
 
 use super::Lab;
 use super::snapshots::{numbered_run, observe, reactor};
@@ -22,8 +22,8 @@ fn restored(initialize: &str, run: &str) -> u64 {
     let lab = Lab::new(plain_node(), Isolation::Tenant);
     let [host, worker] = lab.programs(&reactor(&format!("{OPEN} {initialize}"), run));
     for (slice, name) in (0..).zip(["s", "a longer name", "s", "slice"]) {
-        let mut settings = WorldSettings::default();
-        settings.name_input(name);
+        let input = JobInput::with_alias(name);
+        let settings = WorldSettings { input, ..WorldSettings::default() };
         let observed = |program| observe(&lab, program, numbered_run(slice, &settings));
         assert_eq!(observed(&worker), observed(&host), "{name}");
     }

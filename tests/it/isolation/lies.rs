@@ -73,7 +73,7 @@ fn a_lying_worker_harms_only_its_own_run() {
         let control = RunControl { deadline, ..RunControl::default() };
         lab.sandbox.run(&program, Invocation { control, ..run_of(&slice) })
     };
-    assert!(matches!(run("silence"), Err(SandboxError::Deadline)));
+    assert!(matches!(run("silence"), Err(SandboxError::Deadline { .. })));
     let lies = [
         "endless requests",
         "exit",

@@ -240,9 +240,7 @@ fn scripts_share_a_snapshot_that_has_not_seen_one() {
     {
         let (_, restored) = compare(initialize, read, |run| {
             let bytes = run.input.len();
-            run.assets = [Asset::new(noise(bytes, bytes as usize))].into();
-            let asset_names = vec![name.to_owned()];
-            run.world.settings = WorldSettings { asset_names, ..WorldSettings::default() }.into();
+            run.assets = [Asset::new(noise(bytes, bytes as usize)).named(name)].into();
         });
         assert_eq!(restored, expected, "{name}: {initialize}");
     }

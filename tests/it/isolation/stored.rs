@@ -8,7 +8,9 @@ use std::sync::Arc;
 use compute_jobs::modules::CompiledCode;
 use compute_sandbox::digest::MacKey;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{ArchiveWriter, Asset, Invocation, ROOT_TREE, Sandbox, WorldSettings};
+use compute_sandbox::{
+    ArchiveWriter, Asset, Invocation, JobInput, ROOT_TREE, Sandbox, WorldSettings,
+};
 
 use super::Lab;
 use super::snapshots::{numbered_run, observe, reactor};
@@ -33,9 +35,8 @@ fn is_restored(cache: &Path, key: u8, slice: u64, edit: impl Fn(&mut Invocation)
     let mut tree = ArchiveWriter::new(Vec::new(), 0);
     tree.file(b"tmp/file", &noise(1, 64)).unwrap();
     tree.file(b"large", &vec![0; 16 << 20]).unwrap();
-    let root = Asset::new(std::mem::take(tree.destination()));
-    let asset_names = vec![ROOT_TREE.to_owned()];
-    let settings = WorldSettings { asset_names, seed: Some(1), ..WorldSettings::default() };
+    let root = Asset::new(std::mem::take(tree.destination())).named(ROOT_TREE);
+    let settings = WorldSettings { seed: Some(1), ..WorldSettings::default() };
     let invocation = || {
         let mut run =
             Invocation { assets: [root.clone()].into(), ..numbered_run(slice, &settings) };
@@ -73,7 +74,9 @@ fn a_changed_or_foreign_snapshot_is_replaced() {
 fn all_names_of_inputs_share_one_stored_snapshot() {
     let cache = tempfile::tempdir().unwrap();
     for (slice, name) in (0..).zip(["a.csv", "b.csv", "c.csv"]) {
-        let named = |run: &mut Invocation| Arc::make_mut(&mut run.world.settings).name_input(name);
+        let named = |run: &mut Invocation| {
+            Arc::make_mut(&mut run.world.settings).input = JobInput::with_alias(name);
+        };
         assert_eq!(is_restored(cache.path(), 1, slice, named), slice > 0);
     }
     assert_eq!(fs::read_dir(cache.path().join("snapshots")).unwrap().count(), 1);

@@ -164,7 +164,6 @@ fn a_completion_of_b6c19bde_is_verified() {
     assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
 }
 
-/// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
 #[test]
 fn an_inference_of_b6c19bde_is_verified() {
     let here = Workplace::sharing_code();
@@ -180,6 +179,7 @@ fn an_inference_of_b6c19bde_is_verified() {
     assert!(verified.code == 0 && verified.stdout.starts_with("agree"), "{verified:?}");
 }
 
+/// `tests/agents/check.py` verifies the script and the session, which need `python-data`.
 #[test]
 fn proofs_of_b7dcbe88_are_verified() {
     let here = unpack("b7dcbe88-proofs", Workplace::sharing_code());
@@ -266,4 +266,13 @@ fn a_proof_of_b6c19bde_is_verified_from_its_root() {
     assert!(printed(&here, &format!("verify {job}")).starts_with("agree"));
     let ran = here.run(&format!("proof pack {job}"));
     assert!(ran.code == 2 && ran.stderr.contains("project/.git/config"), "{ran:?}");
+}
+
+/// The node has the result of a preview, in which the guest moves a file to `/tmp`.
+#[test]
+fn a_result_of_b6c19bde_loses_no_moved_file() {
+    let here = written_by("b6c19bde-scratch");
+    let ran = here.run("exec --reproducible --dir p::/p --write tool.wat");
+    assert!(ran.code == 125 && ran.stderr.contains("scratch directory"), "{ran:?}");
+    assert!(here.path("p/a").exists());
 }

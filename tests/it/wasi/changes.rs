@@ -84,13 +84,10 @@ fn each_engine_observes_the_changed_files() {
     ];
     for engine in EngineKind::ALL {
         let jobs = ["file:a", "stdout", "tree"].map(|output| {
-            let world = WorldSettings {
-                asset_names: vec![ROOT_TREE.to_owned()],
-                output: output.parse().unwrap(),
-                ..WorldSettings::default()
-            };
+            let world =
+                WorldSettings { output: output.parse().unwrap(), ..WorldSettings::default() };
             let settings = RunSettings {
-                assets: vec![tree.clone()],
+                assets: vec![tree.clone().named(ROOT_TREE)],
                 world: world.into(),
                 ..RunSettings::default()
             };

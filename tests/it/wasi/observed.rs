@@ -2,7 +2,7 @@
 //! golden file lists calls, each with its results, and explains the form of its lines.
 
 use compute_sandbox::digest::Digest;
-use compute_sandbox::{ArchiveWriter, Asset, ROOT_TREE, WorldSettings, WorldVersion};
+use compute_sandbox::{ArchiveWriter, Asset, JobInput, ROOT_TREE, WorldSettings, WorldVersion};
 
 use super::{CallList, run_with};
 use crate::support::root;
@@ -220,19 +220,16 @@ impl<'a> ObservedRun<'a> {
 
     /// Runs the calls. Adds them to `text`, with their results and their gas.
     fn write(&self, version: WorldVersion, has_alias: bool, text: &mut String) {
-        let mut settings = WorldSettings {
+        let settings = WorldSettings {
             version,
             environment: b"LANG=C\0EMPTY=".to_vec(),
             time_unix_ms: 1_000_000_000_123,
             seed: Some(7),
-            input_name: "data.csv".to_owned(),
-            asset_names: vec!["weights".to_owned(), ROOT_TREE.to_owned()],
+            input: JobInput::File { name: "data.csv".to_owned(), has_alias },
             ..WorldSettings::default()
         };
-        if has_alias {
-            settings.name_input("data.csv");
-        }
-        let assets = [Asset::new(&b"the weights"[..]), Asset::new(tree())];
+        let assets =
+            [Asset::new(&b"the weights"[..]).named("weights"), Asset::new(tree()).named(ROOT_TREE)];
         let ended = run_with(&self.list.wat(), &settings, b"the slice", &assets);
         let (output, told) = ended.output.split_at(ended.output.len() - self.list.told);
         for Observed { call, at, results } in &self.calls {

@@ -21,12 +21,9 @@ pub fn archive(add: impl FnOnce(&mut ArchiveWriter<Vec<u8>>)) -> Vec<u8> {
 /// Runs a program in a tree. All of `/out` is its output.
 #[track_caller]
 fn run_in(tree: Vec<u8>, calls: &CallList) -> Execution {
-    let settings = WorldSettings {
-        asset_names: vec!["weights".to_owned(), ROOT_TREE.to_owned()],
-        output: OutputSource::Tree,
-        ..WorldSettings::default()
-    };
-    run_with(&calls.wat(), &settings, b"", &[Asset::new(*b"asset"), Asset::new(tree)])
+    let settings = WorldSettings { output: OutputSource::Tree, ..WorldSettings::default() };
+    let assets = [Asset::new(*b"asset").named("weights"), Asset::new(tree).named(ROOT_TREE)];
+    run_with(&calls.wat(), &settings, b"", &assets)
 }
 
 /// Returns the paths and the contents of an output; a directory has no content.

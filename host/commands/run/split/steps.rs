@@ -11,11 +11,10 @@ use tempfile::NamedTempFile;
 
 use crate::run::backtraces::BacktracePrinter;
 use crate::run::reporter::{print_log, print_timeout_log};
-use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_files::{BatchProgress, WorkBar};
 use compute_remote::{BatchClient, EstimatedWork, WorkSample, run_one, run_one_logged};
-use compute_runner::batch::{AssetSource, BatchFile, BatchRequest};
+use compute_runner::batch::{BatchAsset, BatchFile, BatchRequest};
 use compute_runner::{CacheSource, JobBacklog, RunAnswer};
 use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
 use compute_split::{CutInputs, LENGTHS_ASSET, PartSteps, SplitInput};
@@ -56,7 +55,7 @@ impl StepRequests {
 /// Returns the request of a reduce step with its last asset.
 pub fn with_lengths(reduce: &BatchRequest, lengths: Vec<u8>) -> BatchRequest {
     let mut request = reduce.clone();
-    request.assets.push((LENGTHS_ASSET.to_owned(), AssetSource::Inline(Binary(lengths))));
+    request.job.assets.push(BatchAsset::inline(LENGTHS_ASSET, lengths));
     request
 }
 
@@ -120,7 +119,7 @@ impl<'a> CommandSteps<'a> {
     fn report(&self, request: &BatchRequest, name: &str, slice: &Path, answer: &RunAnswer) {
         self.bar.lock().suspend(|| {
             print_log(name, answer);
-            self.backtraces.print(name, slice, request, &answer.result);
+            self.backtraces.print(name, slice, &request.job, &answer.result);
         });
     }
 

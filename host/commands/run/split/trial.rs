@@ -157,7 +157,7 @@ impl<'a> SampleRuns<'a> {
         };
         let slice = step_file(SAMPLE, joined.path())?;
         let output = self.output_of(with_lengths(reduce, lengths), slice).await?;
-        if reduce.world.output != OutputSource::Tree {
+        if reduce.job.world.output != OutputSource::Tree {
             return Ok(as_text(&output));
         }
         let mut files = files_in(&output)?;

@@ -16,7 +16,6 @@ pub struct EarlierWorkloads {
 
 impl StoredModules {
     /// Lets jobs name the earlier workloads in `parts`.
-    #[doc(hidden)]
     pub fn with_earlier_workloads(self, parts: ProofParts) -> Self {
         let earlier = EarlierWorkloads { digests: parts.earlier_workloads(), parts };
         Self { earlier: Some(earlier), ..self }

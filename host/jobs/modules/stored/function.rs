@@ -10,7 +10,6 @@ use super::{StoredError, StoredModules};
 
 impl StoredModules {
     /// Returns `None` for a module without a driver, and for one that is not stored.
-    #[doc(hidden)]
     pub fn linked_function(&self, digest: &Digest) -> Result<Option<String>, StoredError> {
         let path = self.wasm_path(digest);
         match File::open(&path).and_then(|file| read_linked_function(BufReader::new(file))) {

@@ -49,7 +49,6 @@ impl HistoryLine {
 
 impl StoredModules {
     /// Returns the modules that had a name before, the latest first. A digest has no history.
-    #[doc(hidden)]
     pub fn history(&self, key: &ModuleKey) -> Result<Vec<HistoryLine>, StoredError> {
         let ModuleKey::Name(name) = key else { return Ok(Vec::new()) };
         let text = read_up_to(&self.name_path(name), RECORD_BYTES_MAX)?.unwrap_or_default();
@@ -57,7 +56,6 @@ impl StoredModules {
     }
 
     /// Returns those of them that are still stored, and that `by` has added, if it is given.
-    #[doc(hidden)]
     pub fn earlier_builds(
         &self,
         key: &ModuleKey,
@@ -81,7 +79,6 @@ impl StoredModules {
     /// Moves a name to a stored module, by default to its latest earlier build. The name keeps its
     /// owner, and a token's name leads only to a module of that token. Returns `None` if there is
     /// no such module.
-    #[doc(hidden)]
     pub fn roll_back(
         &self,
         claim: NameClaim<'_>,

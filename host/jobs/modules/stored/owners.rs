@@ -15,7 +15,6 @@ const ADDITION_TIME_MAX: Duration = Duration::from_secs(10 * 60);
 
 impl StoredModules {
     /// Returns the one owner of a name, or all owners of a digest.
-    #[doc(hidden)]
     pub fn owners(&self, key: &ModuleKey) -> Result<Vec<Tenant>, StoredError> {
         let digest = self.find(key)?;
         let mut owners = self.read_index(|index| match key {
@@ -35,7 +34,6 @@ impl StoredModules {
 
     /// Returns true only if a module was stored before `time`, and has kept its adders since. A
     /// record that was written long after the addition may be a copy, whose time says nothing.
-    #[doc(hidden)]
     pub fn has_same_adders_since(&self, digest: &Digest, time: SystemTime) -> bool {
         let written = self.record_path(digest).metadata().and_then(|file| file.modified());
         let (Ok(written), Ok(record)) = (written, self.record(digest)) else { return false };
@@ -48,7 +46,6 @@ impl StoredModules {
 impl ModuleView<'_> {
     /// Returns the owners whose module the caller may mean by `key`. For a digest, that is the
     /// caller itself, or else the node's owner, or else any owner that the caller sees.
-    #[doc(hidden)]
     pub fn owners_meant(&self, key: &ModuleKey) -> Result<Vec<Tenant>, StoredError> {
         let owners = self.stored.owners(&self.resolve(key)?.0)?;
         let nearest = [self.tenant, &Tenant::OWNER].into_iter().find(|it| owners.contains(it));

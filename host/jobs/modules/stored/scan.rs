@@ -34,7 +34,6 @@ impl StoredModules {
     }
 
     /// Returns a message for each name that leads to no module.
-    #[doc(hidden)]
     pub fn damaged_names(&self) -> Result<Vec<String>, StoredError> {
         let mut problems = Vec::new();
         for name in entries(&self.directory.join("names"))?.iter().flat_map(|name| name.parse()) {

@@ -18,13 +18,14 @@ use compute_jobs::modules::Modules;
 use compute_proof::world_of;
 use compute_runner::policy_warning::PolicyWarning;
 use compute_sandbox::library::OtherFunction;
-use compute_sandbox::{Priority, WorldSettings};
+use compute_sandbox::{EncodedWorld, Priority, WorldSettings};
 use serde::Deserialize;
 use tokio::task::block_in_place;
 use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 
 use super::upload::FormAsset;
+use crate::problems::of_job;
 use crate::routes::modules::parse_key;
 use crate::routes::remedy::Remedies;
 use crate::routes::schema::ReferenceWorkloadSchema;
@@ -100,6 +101,8 @@ pub struct RequestHead {
     pub warning: Option<PolicyWarning>,
     /// Arguments of the query. Arguments of the body follow them.
     args: Vec<Vec<u8>>,
+    /// The encoded names for the assets of the body.
+    asset_names: Vec<String>,
     /// Whether the failure of the guest is an error.
     pub must_succeed: bool,
     /// Limits of a run of the module, unless the request sets lower ones.
@@ -139,14 +142,23 @@ impl SliceQuery {
         let key = guest.module.as_deref().map(parse_key).transpose()?;
         let module_name = key.as_ref().and_then(|key| key.name_in_runs(&workload.digest()));
         let names = RunNames::new(file_name.as_deref(), module_name);
-        let asset_names = guest.asset_names;
-        let world = world.or(WorldSettings { asset_names, ..WorldSettings::default() });
+        let (world, asset_names) = (world.or(WorldSettings::default()), guest.asset_names);
         let args = guest.args.into_iter().map(String::into_bytes).collect();
         let settings = RunSettings { limits, world: world.into(), ..RunSettings::default() };
         let job = JobSpec { workload, settings };
         let must_succeed = guest.fail == Some(true);
         let modules = runner.modules().clone();
-        Ok(RequestHead { job, options, names, warning, args, must_succeed, allowance, modules })
+        Ok(RequestHead {
+            job,
+            options,
+            names,
+            warning,
+            args,
+            asset_names,
+            must_succeed,
+            allowance,
+            modules,
+        })
     }
 }
 
@@ -205,7 +217,7 @@ impl RequestHead {
             && known.limits == self.job.settings.limits.into()
             && (self.job.may_be_incomplete()
                 || self.asset_names().is_some()
-                || known.world == (&*self.job.settings.world).into())
+                || known.world == self.encoded_world().into())
             && world_of(&known.profile).is_some()
             && input_bytes.is_none_or(|bytes| known.input.bytes == bytes)
     }
@@ -213,7 +225,11 @@ impl RequestHead {
     /// Returns the rule by which the body names the assets, unless the query has named them.
     fn asset_names(&self) -> Option<AssetNames> {
         let rule = Conventions::of(&self.job.workload.digest()).asset_names;
-        rule.filter(|_| self.job.settings.world.asset_names.is_empty())
+        rule.filter(|_| self.asset_names.is_empty())
+    }
+
+    fn encoded_world(&self) -> EncodedWorld {
+        EncodedWorld { asset_names: self.asset_names.clone(), ..self.job.settings.encoded_world() }
     }
 
     /// Adds the arguments and assets of the body. A guest reads its arguments one after another,
@@ -224,6 +240,7 @@ impl RequestHead {
         assets: Vec<FormAsset>,
     ) -> Result<(JobSpec, RunOptions), HttpProblem> {
         let asset_names = self.asset_names().filter(|_| assets.len() > 1);
+        let mut world = self.encoded_world();
         let Self { mut job, options, args: mut all_args, modules, .. } = self;
         all_args.extend(args);
         if let Some(asset_names) = asset_names {
@@ -235,11 +252,11 @@ impl RequestHead {
                 file_name: asset.file_name.as_deref(),
                 bytes: asset.content.bytes().get(..searched).unwrap_or(asset.content.bytes()),
             });
-            let names = block_in_place(|| asset_names(&files.collect::<Vec<_>>()));
-            Arc::make_mut(&mut job.settings.world).asset_names = names;
+            world.asset_names = block_in_place(|| asset_names(&files.collect::<Vec<_>>()));
         }
         let assets = assets.into_iter().map(|asset| asset.content).collect();
         (job.settings.args, job.settings.assets) = (all_args.join(&0).into(), assets);
+        job.settings.decode_world(world).map_err(|error| of_job(&error))?;
         check_function(&job, &modules)?;
         Ok((job.completed(), options))
     }

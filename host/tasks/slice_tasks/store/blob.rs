@@ -12,7 +12,7 @@ use compute_base::private_file;
 use compute_base::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of};
 use compute_jobs::job::{ASSETS_MAX, Asset, RunSettings, Slice, SliceError};
 use compute_proof::Blob;
-use compute_sandbox::WorldSettings;
+use compute_sandbox::EncodedWorld;
 use compute_sandbox::digest::HashThreads;
 use compute_sandbox::limits::Limits;
 use compute_sandbox::mapped::{MAPPED_BYTES_MIN, map_private};
@@ -125,11 +125,7 @@ impl StoredBlob {
             Err(SliceError::Open { path, cause } | SliceError::Read { path, cause }) => {
                 Err(StorageError::File { path, cause }.into())
             }
-            Err(
-                SliceError::NotAFile { .. }
-                | SliceError::TooLarge { .. }
-                | SliceError::Changed { .. },
-            ) => Err(TaskStoreError::TaskDamaged { id: *id }),
+            Err(_) => Err(TaskStoreError::TaskDamaged { id: *id }),
         }
     }
 
@@ -225,15 +221,15 @@ const WITH_WORLD: u64 = u64::MAX;
 /// Unless the settings of the world are the default, `WITH_WORLD` precedes all that, and the
 /// length and the JSON format of the settings.
 pub fn encode_arguments(input: &RunSettings) -> Vec<std::borrow::Cow<'_, [u8]>> {
-    let RunSettings { args, assets, world, limits: _ } = input;
-    let is_default = **world == WorldSettings::default();
+    let (RunSettings { args, assets, .. }, world) = (input, input.encoded_world());
+    let is_default = world == EncodedWorld::default();
     if args.is_empty() && assets.is_empty() && is_default {
         return Vec::new();
     }
     let settings = if is_default {
         Vec::new()
     } else {
-        let settings = serde_json::json!(**world).to_string().into_bytes();
+        let settings = serde_json::json!(world).to_string().into_bytes();
         [&WITH_WORLD.to_le_bytes()[..], &(settings.len() as u64).to_le_bytes(), &settings].concat()
     };
     let lengths = assets.iter().map(|asset| asset.bytes().len());
@@ -269,27 +265,42 @@ pub fn read_arguments(
     // SAFETY: the file is complete and private. It is only read and removed.
     let map = |part| unsafe { map_private(file.try_clone()?, part, &threads, ()) };
     let whole = map(0..expected.bytes)?;
-    let decoded = decode_arguments(whole.bytes(), limits);
-    let Some((mut settings, parts)) = decoded.filter(|_| whole.digest() == expected.blake3) else {
+    let decoded = decode_arguments(whole.bytes());
+    let Some(decoded) = decoded.filter(|_| whole.digest() == expected.blake3) else {
         return Ok(None);
     };
-    let assets = parts.into_iter().map(|part| map(part.start as u64..part.end as u64));
-    settings.assets = assets.collect::<io::Result<_>>()?;
-    Ok(Some(settings))
+    let assets = decoded.assets.iter().map(|part| map(part.start as u64..part.end as u64));
+    let assets = assets.collect::<io::Result<_>>()?;
+    Ok(Some(decoded.into_settings(assets, limits)))
 }
 
 /// Decodes what [`encode_arguments`] encoded, and copies the assets.
 fn decode_copied(bytes: &[u8], limits: Limits) -> Option<RunSettings> {
-    let (settings, parts) = decode_arguments(bytes, limits)?;
-    let assets = parts.into_iter().map(|part| Asset::new(&bytes[part])).collect();
-    Some(RunSettings { assets, ..settings })
+    let decoded = decode_arguments(bytes)?;
+    let assets = decoded.assets.iter().map(|part| Asset::new(&bytes[part.clone()])).collect();
+    Some(decoded.into_settings(assets, limits))
 }
 
-/// Decodes what [`encode_arguments`] encoded: the settings without assets, and the place of each
-/// asset in `bytes`. The limits are in the task's record.
-fn decode_arguments(bytes: &[u8], limits: Limits) -> Option<(RunSettings, Vec<Range<usize>>)> {
+/// The content of what [`encode_arguments`] encoded.
+#[derive(Default)]
+struct DecodedArguments<'a> {
+    world: EncodedWorld,
+    /// The place of each asset in the encoding.
+    assets: Vec<Range<usize>>,
+    args: &'a [u8],
+}
+
+impl DecodedArguments<'_> {
+    /// The limits are in the task's record.
+    fn into_settings(self, mut assets: Vec<Asset>, limits: Limits) -> RunSettings {
+        let world = self.world.decode(&mut assets).into();
+        RunSettings { args: self.args.into(), assets, limits, world }
+    }
+}
+
+fn decode_arguments(bytes: &[u8]) -> Option<DecodedArguments<'_>> {
     if bytes.is_empty() {
-        return Some((RunSettings { limits, ..RunSettings::default() }, Vec::new()));
+        return Some(DecodedArguments::default());
     }
     let end = bytes.len();
     let (world, bytes) = match bytes.strip_prefix(&WITH_WORLD.to_le_bytes()) {
@@ -298,7 +309,7 @@ fn decode_arguments(bytes: &[u8], limits: Limits) -> Option<(RunSettings, Vec<Ra
             let (settings, rest) = rest.split_at_checked(length)?;
             (serde_json::from_slice(settings).ok()?, rest)
         }
-        None => (WorldSettings::default(), bytes),
+        None => (EncodedWorld::default(), bytes),
     };
     let (count, rest) = number(bytes)?;
     if count > ASSETS_MAX {
@@ -312,10 +323,7 @@ fn decode_arguments(bytes: &[u8], limits: Limits) -> Option<(RunSettings, Vec<Ra
         parts.push(end - rest.len()..end - after.len());
         (lengths, rest) = (more, after);
     }
-    Some((
-        RunSettings { args: rest.into(), assets: Vec::new(), limits, world: world.into() },
-        parts,
-    ))
+    Some(DecodedArguments { world, assets: parts, args: rest })
 }
 
 fn number(bytes: &[u8]) -> Option<(usize, &[u8])> {
@@ -376,6 +384,8 @@ pub fn remove(files: &Path, id: &TaskId, what: &[u8]) -> Result<(), TaskStoreErr
 
 #[cfg(test)]
 mod tests {
+    use compute_sandbox::WorldSettings;
+
     use std::sync::Arc;
 
     use super::*;
