@@ -218,7 +218,7 @@ fn the_wheel_and_the_image_declare_each_licence() {
 #[test]
 fn each_package_is_built_with_jemalloc() {
     const MANIFEST: &str = "packaging/compute-node/Cargo.toml";
-    let features = &toml_at(MANIFEST)["dependencies"]["compute-host"]["features"];
+    let features = &toml_at(MANIFEST)["dependencies"]["compute-app"]["features"];
     assert!(features.as_array().unwrap().contains(&"jemalloc".into()));
     let wheel = toml_at("pyproject.toml");
     assert_eq!(wheel["tool"]["maturin"]["manifest-path"].as_str(), Some(MANIFEST));

@@ -171,13 +171,18 @@ fn a_result_has_no_readers_that_its_input_lacks() {
     here.file("digits.onnx", digits("digits.onnx"));
     let modes = [0o600, 0o644, 0o640];
     for mode in modes {
-        let input = here.file(format!("in/{mode:o}.png"), digits("drawn-7.png"));
-        fs::set_permissions(input, fs::Permissions::from_mode(mode)).unwrap();
+        for (directory, content) in [("images", digits("drawn-7.png")), ("texts", "a\n".into())] {
+            let input = here.file(format!("{directory}/{mode:o}.png"), content);
+            fs::set_permissions(input, fs::Permissions::from_mode(mode)).unwrap();
+        }
     }
-    let split = "run copy.wat --split 1MiB --records lines";
-    for command in ["run copy.wat", split, "convert --to jpg --proof", "infer digits.onnx --proof"]
-    {
-        let line = format!("{command} in --out out");
+    for command in [
+        "run copy.wat texts",
+        "run copy.wat texts --split 1MiB",
+        "convert images --to jpg --proof",
+        "infer digits.onnx images --proof",
+    ] {
+        let line = format!("{command} --out out");
         let ran = Ran::of(here.command_after("umask 022", line.split(' ')));
         assert_eq!(ran.code, 0, "{command}: {ran:?}");
         for mode in modes {
