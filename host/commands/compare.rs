@@ -1,6 +1,9 @@
 //! `node compare`.
 
+mod corpus_file;
+mod reviewed;
 mod paths;
+mod programs;
 mod guests;
 mod corpus;
 mod search;
@@ -32,7 +35,7 @@ use compute_interface::terminal::progress_bar;
 use compute_jobs::modules::ModuleName;
 use compute_remote::Session;
 use compute_runner::defaults::JOBS_MAX;
-use compute_search::{SearchEnd, SearchReport};
+use compute_search::SearchEnd;
 
 const BAR: &str = "{bar:30} {pos}/{len} {msg}, {elapsed}";
 const BAR_INTERVAL: Duration = Duration::from_millis(250);
@@ -94,8 +97,7 @@ pub struct CompareArgs {
     /// Fail if a result depends on the seed or the time
     #[arg(long)]
     strict: bool,
-    /// Fail if anything was not compared: for example if guests trap alike, an input is unread, a
-    /// linked directory is left out, or an expected result has no input
+    /// Also fail if a search has stopped mutations, or if only one guest has run, on one engine
     #[arg(long)]
     require_all: bool,
     /// The engines: all, or some of cranelift, winch, pulley and wasmi. The first runs all inputs,
@@ -139,7 +141,8 @@ Examples:
   node compare guest.wasm data.txt --strict
 
 All guests get the same time and seed, which is 0 by default. A run that a limit has stopped decides
-nothing, nor does a comparison in which no guest succeeds.
+nothing. Nor does an input that no guest reads or on which all trap, or a comparison in which no
+guest succeeds.
 
 Exit codes: 0 agree, 1 disagree, 2 not comparable, unverifiable, or an error.";
 
@@ -160,8 +163,7 @@ fn parse_guest_arg(text: &str) -> Result<(usize, String), &'static str> {
 }
 
 pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitStatus> {
-    // A user who names several guests by their option has said which paths are inputs.
-    let has_named_guests = args.guests.len() > 1;
+    let named_guests = args.guests.len();
     args.take_guests(session)?;
     ensure!(
         args.guests.len() > 1 || args.shrink.is_none() || args.search.inputs().is_some(),
@@ -169,6 +171,7 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
     );
     let mut spool = Spool::default();
     let (inputs, left_out) = args.inputs(session, &mut spool)?;
+    let programs = args.unmeant_programs(named_guests, &inputs);
     let expected = args.expected_results(&inputs, &mut spool)?;
     let verifier = &guest::verifier(session).on_all_cores();
     let mut comparison = Comparison {
@@ -191,20 +194,22 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         gas_increase_percent_max: args.gas_increase_max,
         is_strict: args.strict,
         requires_all: args.require_all,
-        programs: if has_named_guests { Vec::new() } else { args.native_programs() },
+        programs,
         left_out,
         accepted,
         accepts: !args.search.accept.is_empty(),
+        reviewed: None,
+        excused_inputs: Vec::new(),
         search: None,
     };
-    let searched = args.search.run(&mut comparison, &earlier, &options);
+    let searched = args.search.run(&mut comparison, &earlier, &mut options, session);
     let searched = searched.inspect_err(|_| comparison.bar.finish_and_clear())?;
-    options.search = searched.search.as_ref().map(SearchReport::totals);
     let mut report = comparison.report(&options);
     comparison.bar.finish_and_clear();
     searched.add_to(&mut report);
     // A file that cannot be written must not cost the report.
     let written = [
+        args.search.save_records(&searched, &comparison, &report),
         args.write_shrunk(&mut report, &comparison, session),
         args.write_junit(&report, &comparison, session),
     ];

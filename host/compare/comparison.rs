@@ -60,6 +60,8 @@ pub struct TrialRecord {
     /// The aspects that the expected result does not record, and the files that it does.
     pub unrecorded: Vec<Aspect>,
     pub known_files: KnownFiles,
+    /// Whether the last guest has written files that the first side does not know of.
+    pub has_unknown_files: bool,
     /// With a tolerance, the numbers that differ most.
     pub worst_numbers: Option<NumberPair>,
 }
@@ -206,6 +208,10 @@ impl Comparison<'_> {
             judgement: Judgement::of(results, &self.rules),
             unrecorded: self.rules.aspects.iter().copied().filter(is_unrecorded).collect(),
             known_files: first.map_or(KnownFiles::All, |first| first.known_files),
+            has_unknown_files: match (first, results.last()) {
+                (Ok(first), Some(Ok(last))) => last.has_files_beyond(first.known_files),
+                _ => false,
+            },
         }
     }
 }

@@ -43,6 +43,15 @@ impl RecordedResults {
             _ => Self::Unmarked,
         }
     }
+
+    /// Returns whether the name accepts the finding with these `marks`.
+    pub fn accepts(&self, marks: &str) -> bool {
+        match self {
+            Self::Marks(recorded) => recorded == marks,
+            Self::Costly => true,
+            Self::Unnamed | Self::Unmarked => false,
+        }
+    }
 }
 
 impl TrialRecord {

@@ -58,6 +58,7 @@ impl ComparedInput {
     }
 }
 
+#[derive(Clone)]
 pub struct ComparedGuest {
     pub guest: NamedGuest,
     pub settings: RunSettings,

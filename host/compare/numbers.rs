@@ -16,9 +16,11 @@ pub struct Tolerance {
 
 impl Tolerance {
     pub fn admits(self, pair: NumberPair) -> bool {
-        let NumberPair([one, other]) = pair;
-        pair.relative() <= self.relative
-            || (one - other).abs() <= self.absolute.unwrap_or(self.relative)
+        let [one, other] = pair.values;
+        let absolute = self.absolute.unwrap_or(self.relative);
+        // Rounding may have hidden so much of the difference.
+        let difference = (one - other).abs().max(one.abs() * f64::EPSILON).max(f64::MIN_POSITIVE);
+        pair.relative() <= self.relative || difference <= absolute
     }
 }
 
@@ -30,6 +32,11 @@ impl FromStr for Tolerance {
         let number =
             |text: &str, end| text.parse().ok().filter(|it| (0.0..end).contains(it)).ok_or(rule);
         let (relative, absolute) = text.split_once(',').unzip();
+        let is_integer = |text: &str| text.bytes().all(|byte| byte.is_ascii_digit());
+        if relative == Some("0") && absolute.is_some_and(|it| is_integer(it) && it != "0") {
+            return Err("the comma separates two tolerances; write a fraction as 0.5, and an \
+                absolute tolerance of 5 as 0,5.0");
+        }
         let absolute = absolute.map(|text| number(text, f64::INFINITY)).transpose()?;
         Ok(Self { relative: number(relative.unwrap_or(text), 1.0)?, absolute })
     }
@@ -45,13 +52,25 @@ impl fmt::Display for Tolerance {
 
 /// Two numbers at the same place of two texts.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct NumberPair(pub [f64; 2]);
+pub struct NumberPair {
+    /// The nearest floats, which may be equal although the numbers are not.
+    pub values: [f64; 2],
+    are_equal: bool,
+}
 
 impl NumberPair {
-    /// Returns the difference as a part of the greater number.
+    /// Returns the difference as a part of the greater number; 0 only for equal numbers.
     pub fn relative(self) -> f64 {
-        let [one, other] = self.0;
-        if one == other { 0.0 } else { (one - other).abs() / one.abs().max(other.abs()) }
+        let [one, other] = self.values;
+        let greater = one.abs().max(other.abs());
+        if self.are_equal {
+            0.0
+        } else if greater < f64::MIN_POSITIVE {
+            // Such floats have lost their digits.
+            1.0
+        } else {
+            ((one - other).abs() / greater).max(f64::EPSILON)
+        }
     }
 
     /// Returns the pair with the greatest relative difference.
@@ -87,8 +106,42 @@ pub fn differing_numbers(mut one: &[u8], mut other: &[u8]) -> Option<Vec<NumberP
 
 fn pair_of([one, other]: [&[u8]; 2]) -> Option<NumberPair> {
     one.iter().chain(other).find(|byte| b".eE".contains(byte))?;
-    let parse = |text| str::from_utf8(text).ok()?.parse::<f64>().ok().filter(|it| it.is_finite());
-    Some(NumberPair([parse(one)?, parse(other)?]))
+    let [one, other] = [str::from_utf8(one).ok()?, str::from_utf8(other).ok()?];
+    let parse = |text: &str| text.parse::<f64>().ok().filter(|it| it.is_finite());
+    let are_equal = ExactDecimal::of(one)? == ExactDecimal::of(other)?;
+    Some(NumberPair { values: [parse(one)?, parse(other)?], are_equal })
+}
+
+/// A number in the one form that its value has. Zero has no digits.
+#[derive(Default, PartialEq, Eq)]
+struct ExactDecimal {
+    is_negative: bool,
+    /// Without zeros at either end.
+    digits: String,
+    /// The power of ten of the last digit.
+    exponent: i64,
+}
+
+impl ExactDecimal {
+    fn of(text: &str) -> Option<Self> {
+        let unsigned = text.trim_start_matches('-');
+        let (mantissa, exponent) = unsigned.split_once(['e', 'E']).unwrap_or((unsigned, "0"));
+        // No program writes a number as `0e4612`, but a hash can look so.
+        let is_hexadecimal = !mantissa.contains('.') && !exponent.starts_with(['+', '-']);
+        let exponent: i64 = exponent.parse().ok()?;
+        if is_hexadecimal && mantissa.starts_with('0') && exponent != 0 {
+            return None;
+        }
+        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+        let all = [whole, fraction].concat();
+        let digits = all.trim_matches('0').to_owned();
+        if digits.is_empty() {
+            return Some(Self::default());
+        }
+        let zeros = all.len() - all.trim_end_matches('0').len();
+        let exponent = exponent.checked_add(zeros as i64 - fraction.len() as i64)?;
+        Some(Self { is_negative: text.starts_with('-'), digits, exponent })
+    }
 }
 
 /// Finds a number such as `-1.5e3`. The digits in `a1e5` and `1.2.3` are parts of words.
@@ -135,12 +188,47 @@ mod tests {
             ("f0e1", "f0e2", None),
             ("1e999", "2e999", None),
             ("NaN", "0.0", None),
+            ("0e4612", "0e8304", None),
+            ("0e0 0E-8 0.0e+00", "0.0 0.0 0", Some(0.0)),
+            ("1e-400", "2e-400", Some(1.0)),
+            ("634866135153775564", "6.348661351537756e+17", Some(f64::EPSILON)),
         ] {
             for [one, other] in [[one, other], [other, one]] {
                 let pairs = differing_numbers(one.as_bytes(), other.as_bytes());
                 let distance = pairs.and_then(NumberPair::worst).map(NumberPair::relative);
                 assert_eq!(distance, expected, "{one}");
             }
+        }
+    }
+
+    #[test]
+    fn a_tolerance_of_0_admits_only_equal_values() {
+        let mut rng = fastrand::Rng::with_seed(0);
+        for _ in 0..2_000 {
+            let value = rng.u128(1..u128::MAX) >> rng.u32(..100);
+            let step = rng.u128(0..2);
+            let exponent = rng.i32(-400..200);
+            let mut notation = |value: u128| {
+                let zeros = rng.usize(..5);
+                let digits = format!("{value}{}", "0".repeat(zeros));
+                let (whole, fraction) = digits.split_at(rng.usize(1..=digits.len()));
+                format!("{whole}.{fraction}0e{}", exponent + fraction.len() as i32 - zeros as i32)
+            };
+            let [one, other] = [notation(value), notation(value + step)];
+            let pairs = differing_numbers(one.as_bytes(), other.as_bytes()).unwrap();
+            for tolerance in ["0", "0,0"].map(|it| it.parse::<Tolerance>().unwrap()) {
+                let are_equal = pairs.iter().all(|pair| tolerance.admits(*pair));
+                assert_eq!(are_equal, step == 0, "{one} {other}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_decimal_comma_is_no_pair_of_tolerances() {
+        for (text, is_valid) in
+            [("0,001", false), ("0,5", false), ("0,5.0", true), ("0,1e-9", true)]
+        {
+            assert_eq!(text.parse::<Tolerance>().is_ok(), is_valid, "{text}");
         }
     }
 }

@@ -4,6 +4,7 @@ mod gas;
 mod coverage;
 mod accepted;
 mod inputs;
+mod gaps;
 mod conclusion;
 mod differences;
 mod text;
@@ -25,6 +26,7 @@ use self::inputs::{InputCounts, InputVerdict};
 pub use self::junit::JUNIT_START;
 use crate::comparison::{Comparison, TrialRecord};
 use crate::explanation::Explanation;
+use crate::guest::ComparedGuest;
 use crate::hidden::{Dependence, HiddenInput, VARIED_INPUTS};
 use crate::numbers::NumberPair;
 
@@ -43,7 +45,7 @@ pub struct ReportOptions {
     pub gas_increase_percent_max: Option<f64>,
     /// Whether a result that depends on a hidden input is a disagreement.
     pub is_strict: bool,
-    /// Whether anything that was left uncompared prevents an agreement.
+    /// Whether the lesser gaps also prevent an agreement.
     pub requires_all: bool,
     /// The inputs that the user may have meant as guests.
     pub programs: Vec<PathBuf>,
@@ -53,6 +55,10 @@ pub struct ReportOptions {
     pub accepted: Vec<Vec<u8>>,
     /// Whether the user accepts findings, even if there is none yet.
     pub accepts: bool,
+    /// The reviewed build of the last guest, unless it is that guest.
+    pub reviewed: Option<ComparedGuest>,
+    /// The indices of the user's inputs that a search has excused.
+    pub excused_inputs: Vec<usize>,
     pub search: Option<SearchTotals>,
 }
 
@@ -64,7 +70,7 @@ pub struct SearchTotals {
     pub answered: u64,
     pub unread: u64,
     pub stopped: u64,
-    /// The number of its inputs that have the cause of an accepted finding.
+    /// The number of its inputs that an accepted finding excuses.
     pub excused: u64,
     /// Its findings are the last inputs of the comparison.
     pub findings: usize,
@@ -93,6 +99,9 @@ pub struct ComparisonReport {
     pub warnings: Vec<String>,
     pub differences: Vec<Explanation>,
     pub inputs: Vec<InputVerdict>,
+    /// With `--accept`, the content digits and the marks of each finding that fails.
+    #[serde(skip)]
+    pub unaccepted: Vec<(String, String)>,
     /// Further parts of the summary, each with its label.
     #[serde(skip)]
     pub more_rows: Vec<(&'static str, Vec<String>)>,
@@ -138,6 +147,7 @@ impl Comparison<'_> {
                 .collect(),
             differences: Vec::new(),
             inputs: Vec::new(),
+            unaccepted: Vec::new(),
             more_rows: Vec::new(),
         };
         for dependence in &variations.dependences {
@@ -151,7 +161,7 @@ impl Comparison<'_> {
             }
         }
         report.inputs = records.iter().map(|it| self.verdict_on(it, &names, options)).collect();
-        marks.inspect(|marks| self.accept(&records, marks, options, &mut report));
+        let changes = marks.map(|marks| self.accept(&records, &marks, options, &mut report));
         for fault in &faults {
             let explanation = self.explain_fault(fault, &names[fault.side]);
             report.inputs[fault.input].verdict = Verdict::Disagree(explanation.why.clone());
@@ -160,6 +170,7 @@ impl Comparison<'_> {
             report.differences.push(explanation);
         }
         report.differences.truncate(options.explained);
+        report.differences.extend(changes.into_iter().flatten());
         self.add_explanations(&records, options, &mut report);
         self.conclude(&mut report, &records, &samples, options);
         report
@@ -198,7 +209,7 @@ impl Comparison<'_> {
         let worst = worst.filter(|pair| pair.relative() > tolerance.relative)?;
         let record = equal().find(|record| record.worst_numbers == Some(worst))?;
         let input = self.inputs[record.trial.input].file.source.display();
-        let [one, other] = worst.0;
+        let [one, other] = worst.values;
         Some(format!(
             "for `{input}`, {one:?} equals {other:?} only because the tolerance is absolute below \
              1; `--tolerance {tolerance},0` is always relative"

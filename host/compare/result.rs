@@ -238,6 +238,14 @@ impl GuestResult {
         }
     }
 
+    /// Returns whether it has changed a file that is neither `known` nor its output.
+    pub(crate) fn has_files_beyond(&self, known: KnownFiles) -> bool {
+        self.files.iter().any(|(path, file)| {
+            let is_output = Some(file.digest) == self.output_digest();
+            !known.includes(path) && file.change != FileChange::Directory && !is_output
+        })
+    }
+
     pub fn differing_files<'a>(
         &'a self,
         other: &'a Self,

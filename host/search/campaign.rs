@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 
 use anyhow::Context as _;
-use compute_compare::{ComparedInput, content_digits};
+use compute_compare::ComparedInput;
 use fastrand::Rng;
 
 use crate::corpus::{START_GAS, SearchCorpus};
@@ -43,13 +43,12 @@ pub enum SeedOrigin {
     Search,
 }
 
-/// Seeds by their results. One that is not read also agrees.
+/// Seeds by their results.
 #[derive(Default)]
 pub struct SeedResults<'a> {
-    /// The content digits of those that are not suspect.
-    pub agreed: Vec<String>,
-    /// Those with a difference or a trap.
-    pub failed: Vec<&'a ComparedInput>,
+    /// The indices of those with a difference or a trap, and of the reviewed ones among them.
+    pub failed: Vec<usize>,
+    pub reviewed: Vec<usize>,
     pub stopped: Vec<&'a ComparedInput>,
     pub unread: Vec<&'a ComparedInput>,
 }
@@ -105,7 +104,7 @@ impl<'a> SearchCampaign<'a> {
             format!("cannot record the coverage of `{}`", seed.file.source.display())
         };
         let mut unsent = seeds.iter();
-        for oldest in seeds {
+        for (index, oldest) in seeds.iter().enumerate() {
             for seed in unsent.by_ref().take(AHEAD_MIN.saturating_sub(pool.waiting())) {
                 let bytes = seed.read(INPUT_BYTES_MAX).with_context(|| context(seed))?;
                 // The limit on gas is not meant for longer inputs than this search makes.
@@ -119,8 +118,11 @@ impl<'a> SearchCampaign<'a> {
             for proposal in reply.proposals {
                 match proposal.status {
                     InputStatus::Suspect if reply.tally.stopped > 0 => results.stopped.push(oldest),
-                    InputStatus::Suspect => results.failed.push(oldest),
-                    _ => results.agreed.push(content_digits(&proposal.input.bytes)),
+                    InputStatus::Suspect => {
+                        results.failed.push(index);
+                        results.reviewed.extend(proposal.is_reviewed.then_some(index));
+                    }
+                    _ => {}
                 }
                 if are_users {
                     self.seed_bytes = self.seed_bytes.max(proposal.input.bytes.len());

@@ -5,10 +5,14 @@
 use std::collections::BTreeSet;
 
 use compute_compare::{COSTLY, RunClass};
+use compute_sandbox::digest::Digest;
 use serde::{Deserialize, Serialize};
 
 use crate::code_map::BlockSet;
 use crate::features::InputStatus;
+
+/// Limit on the findings that are saved and explained.
+pub const FINDINGS_MAX: usize = 10;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -50,28 +54,19 @@ pub struct FindingCause {
     pub place: Option<u32>,
     /// The turning block of each guest that has one.
     pub turning_blocks: Vec<u32>,
-    /// For a difference without any, that of each output and the next guest's.
-    pub contrasts: Vec<OutputContrast>,
+    /// For a difference without any, whether each output sorts before the next guest's. That tells
+    /// a wrong `true` from a wrong `false`.
+    pub contrasts: Vec<bool>,
+    /// Whether the input is an accepted finding, or has the results of the reviewed builds.
+    pub is_reviewed: bool,
+    /// With `--accept`, the digest of all results that need a review. This field is the last, so
+    /// the *variants* of a cause, which differ only here, sort together.
+    pub results: Option<Digest>,
 }
 
-/// The way in which two outputs differ.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum OutputContrast {
-    /// Whether the first sorts before the second. That tells a wrong `true` from a wrong `false`.
-    Order(bool),
-    /// The first bytes that differ. All beyond ASCII count as one.
-    Bytes([Option<u8>; 2]),
-}
-
-impl OutputContrast {
-    /// A narrow contrast may split one fault into many causes, but excuses few other faults.
-    pub fn of(one: &[u8], other: &[u8], is_narrow: bool) -> Self {
-        let equal = one.iter().zip(other).take_while(|(one, other)| one == other).count();
-        let bytes = [one, other].map(|output| output.get(equal).map(|byte| *byte.min(&0x80)));
-        let digits = bytes.iter().flatten().filter(|byte| byte.is_ascii_digit()).count();
-        let follows_digit = one[..equal].last().is_some_and(u8::is_ascii_digit);
-        let is_in_number = digits + usize::from(follows_digit) >= 2;
-        if is_narrow && !is_in_number { Self::Bytes(bytes) } else { Self::Order(one < other) }
+impl FindingCause {
+    pub fn without_results(&self) -> Self {
+        Self { results: None, ..self.clone() }
     }
 }
 

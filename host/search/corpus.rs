@@ -6,7 +6,7 @@ use std::collections::btree_map::Entry;
 use anyhow::ensure;
 use fastrand::Rng;
 
-use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
+use crate::cause::{FINDINGS_MAX, FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::code_map::{BlockSet, CodeMap};
 use crate::features::{CoverageFeature, InputStatus};
 use crate::messages::{InputProposal, MutationCount, NumberedInput, SuspectGroup};
@@ -114,7 +114,9 @@ impl<'a> SearchCorpus<'a> {
     }
 
     pub fn count_mutations(&mut self, cause: &FindingCause, all: u64) {
-        if let Some((_, group)) = self.suspects.get_mut(cause) {
+        let variants = self.variants(cause);
+        let known = variants.iter().find(|(_, it)| it == cause).or(variants.first());
+        if let Some((_, group)) = known.and_then(|(_, it)| self.suspects.get_mut(it)) {
             let stopped = if cause.kind == FindingKind::Costly { all } else { 0 };
             group.mutations.add(MutationCount { all, stopped });
         }
@@ -164,7 +166,26 @@ impl<'a> SearchCorpus<'a> {
         self.slots[self.holders.get(feature)?.slot as usize].as_ref()
     }
 
+    /// Returns the known causes that differ from `cause` at most in their results.
+    fn variants(&self, cause: &FindingCause) -> Vec<(SuspectRank, FindingCause)> {
+        let first = cause.without_results();
+        let all = self.suspects.range(&first..).take_while(|(it, _)| it.without_results() == first);
+        all.map(|(cause, (rank, _))| (*rank, cause.clone())).collect()
+    }
+
     fn add_suspect(&mut self, cause: FindingCause, rank: SuspectRank, input: &NumberedInput) {
+        // Each input may have results of its own, so only the best variants stay.
+        let variants = self.variants(&cause);
+        if variants.len() >= FINDINGS_MAX
+            && !self.suspects.contains_key(&cause)
+            && let Some((worst_rank, worst)) = variants.iter().max()
+        {
+            if rank >= *worst_rank {
+                return;
+            }
+            let replaced = self.suspects.remove(worst);
+            self.suspects.extend(replaced.map(|it| (cause.clone(), it)));
+        }
         let has_room = self.suspects.len() < CAUSES_MAX;
         match self.suspects.get_mut(&cause) {
             Some((best, SuspectGroup { example: kept, .. })) if rank < *best => {
@@ -181,7 +202,7 @@ impl<'a> SearchCorpus<'a> {
                     cause: cause.clone(),
                     example: input.clone(),
                     mutations: MutationCount::default(),
-                    accepted: None,
+                    is_accepted: false,
                 };
                 self.suspects.insert(cause, (rank, group));
             }

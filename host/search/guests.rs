@@ -1,7 +1,7 @@
 //! `ProbedGuests`: runs one input on all guests, in a worker, and judges it as a comparison does.
 
 use compute_compare::{GuestResult, Judgement, NoResult, RunClass};
-use compute_rerun::{EngineJob, EngineResult, SeriesRunner};
+use compute_rerun::{EngineJob, EngineResult, EngineRun, SeriesRunner};
 use compute_sandbox::examine::ProbedProgram;
 use compute_sandbox::{InputBytes, Invocation};
 
@@ -9,6 +9,7 @@ use crate::cause::FindingKind;
 use crate::features::InputStatus;
 use crate::messages::{InputTally, WorkerSetup};
 use crate::probes::ProbeMemory;
+use crate::review::{ResultChange, ReviewSetup};
 use crate::trial::{ProbedRun, ProbedTrial};
 
 /// The part of an output that a cause depends on.
@@ -19,6 +20,8 @@ pub struct ProbedGuests<'a> {
     pub jobs: &'a [EngineJob],
     /// The jobs of all guests for each other seed and time.
     pub varied_jobs: &'a [EngineJob],
+    pub reviewed_jobs: &'a [EngineJob],
+    /// Those of the guests, and then those of the reviewed builds.
     pub programs: Vec<ProbedProgram>,
     pub runner: SeriesRunner<'a>,
     /// The first failure of the host. No later result counts.
@@ -64,11 +67,7 @@ impl ProbedGuests<'_> {
             let mut outcome = "";
             let mut output = Vec::new();
             let execute = |mut invocation: Invocation| {
-                if let Some(gas_max) = gas_max {
-                    invocation.limits.gas = invocation.limits.gas.min(gas_max[index]);
-                    // A timeout would make the search depend on the machine.
-                    invocation.control.deadline = None;
-                }
+                limit_gas(&mut invocation, gas_max, index);
                 let end = program.run(invocation, &mut |memory| {
                     let own = ProbeMemory(memory).visits();
                     visits.extend(own.map(|(block, count)| (first_block + block, count)));
@@ -83,24 +82,24 @@ impl ProbedGuests<'_> {
                 }
                 Ok(end)
             };
-            let result = match self.runner.run(job, Box::new(InputBytes(input.to_vec())), execute) {
-                Ok((run, _)) => GuestResult::of(run, &job.inputs.settings),
-                Err(failure) => GuestResult::of_answer(failure, &job.inputs.settings),
-            };
-            if let Err(NoResult::Failed(why)) = &result {
-                self.failure.get_or_insert_with(|| why.clone());
-            }
+            let run = self.runner.run(job, Box::new(InputBytes(input.to_vec())), execute);
+            let result = result_of(run.map(|(run, _)| run), job, &mut self.failure);
             let gas = result.as_ref().ok().and_then(|result| result.gas);
             let class = RunClass::of(&result, rules);
             runs.push(ProbedRun { class, outcome, gas, output, visits: first_visit..visits.len() });
             results.push(result);
         }
         let judgement = Judgement::of(&results, rules);
+        let change = self.change(input, gas_max, &results);
+        let is_accepted = |review: &ReviewSetup| review.accepted.iter().any(|it| it == input);
+        let is_reviewed =
+            change == ResultChange::Same || self.setup.review.as_ref().is_some_and(is_accepted);
+        let differs = !judgement.mismatches.is_empty() || change == ResultChange::Changed;
         let has = |class| runs.iter().any(|run| run.class == class);
         let kind = match () {
             () if judgement.is_ignored => None,
             () if has(RunClass::Trapped) => Some(FindingKind::Trap),
-            () if !judgement.mismatches.is_empty() => Some(FindingKind::Difference),
+            () if differs => Some(FindingKind::Difference),
             () => has(RunClass::Stopped).then_some(FindingKind::Costly),
         };
         let status = match kind {
@@ -115,6 +114,73 @@ impl ProbedGuests<'_> {
             ignored: judgement.is_ignored.into(),
             stopped: (kind == Some(FindingKind::Costly)).into(),
         };
-        ProbedTrial { status, kind, tally, complaint, runs, results, visits, gas: total_gas }
+        let gas = total_gas;
+        ProbedTrial {
+            status,
+            kind,
+            change,
+            is_reviewed,
+            tally,
+            complaint,
+            runs,
+            results,
+            visits,
+            gas,
+        }
     }
+
+    /// Runs the reviewed builds, whose coverage and gas do not count.
+    fn change(
+        &mut self,
+        input: &[u8],
+        gas_max: Option<&[u64]>,
+        results: &[Result<GuestResult, NoResult>],
+    ) -> ResultChange {
+        let WorkerSetup { review, rules, .. } = self.setup;
+        let Some(replaced) = review.as_ref().and_then(|it| it.replaced.as_ref()) else {
+            return ResultChange::Unknown;
+        };
+        let last = results.len() - 1;
+        let builds = self.reviewed_jobs.iter().zip(&self.programs[results.len()..]);
+        let mut change = ResultChange::Same;
+        for (&guest, (job, program)) in replaced.iter().zip(builds) {
+            // A new release has the results of the last guest, which answers for them.
+            let beside_last = ResultChange::of([&results[guest], &results[last]], rules);
+            if guest != last && beside_last == ResultChange::Same {
+                continue;
+            }
+            let execute = |mut invocation: Invocation| {
+                limit_gas(&mut invocation, gas_max, guest);
+                program.run(invocation, &mut |_| {}).map_err(|it| EngineResult::of_error(&it))
+            };
+            let run = self.runner.run(job, Box::new(InputBytes(input.to_vec())), execute);
+            let reviewed = result_of(run.map(|(run, _)| run), job, &mut self.failure);
+            change = change.max(ResultChange::of([&reviewed, &results[guest]], rules));
+        }
+        change
+    }
+}
+
+fn limit_gas(invocation: &mut Invocation, gas_max: Option<&[u64]>, guest: usize) {
+    if let Some(gas_max) = gas_max {
+        invocation.limits.gas = invocation.limits.gas.min(gas_max[guest]);
+        // A timeout would make the search depend on the machine.
+        invocation.control.deadline = None;
+    }
+}
+
+/// Notes the first `failure` of the host.
+fn result_of(
+    run: Result<EngineRun, EngineResult>,
+    job: &EngineJob,
+    failure: &mut Option<String>,
+) -> Result<GuestResult, NoResult> {
+    let result = match run {
+        Ok(run) => GuestResult::of(run, &job.inputs.settings),
+        Err(answer) => GuestResult::of_answer(answer, &job.inputs.settings),
+    };
+    if let Err(NoResult::Failed(why)) = &result {
+        failure.get_or_insert_with(|| why.clone());
+    }
+    result
 }

@@ -11,6 +11,7 @@ mod functions;
 mod function_code;
 mod code_map;
 mod features;
+mod review;
 mod cause;
 mod operands;
 mod mutation;
@@ -24,7 +25,7 @@ mod worker;
 mod pool;
 mod corpus;
 mod coverage;
-mod history;
+mod kept_builds;
 mod report;
 mod campaign;
 mod screening;
@@ -32,9 +33,10 @@ mod search;
 
 pub use self::compiler::compile_with_probes;
 pub use self::coverage::SearchCoverage;
-pub use self::history::AgreementHistory;
+pub use self::kept_builds::KeptBuilds;
 pub use self::messages::INPUT_BYTES_MAX;
 pub use self::report::{SearchEnd, SearchReport};
+pub use self::review::{ReviewedBuild, SearchReview};
 pub use self::search::{InputSearch, SearchOptions};
 
 /// Does the work of a child process of the search and exits, if this is one.

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use crate::cause::{FindingCause, SuspectRank, UsualPaths};
 use crate::code_map::CodeMap;
 use crate::features::{CoverageFeature, InputStatus};
+use crate::review::ReviewSetup;
 
 /// Longest input of a search.
 pub const INPUT_BYTES_MAX: u64 = 64 << 20;
@@ -28,8 +29,8 @@ const MESSAGE_BYTES_MAX: u64 = 2 << 30;
 pub struct WorkerSetup {
     pub map: CodeMap,
     pub rules: ComparisonRules,
-    /// Whether a finding may be accepted, and so must stand for no other fault.
-    pub has_narrow_causes: bool,
+    /// `None` without `--accept`, and beside a script.
+    pub review: Option<ReviewSetup>,
     /// The functions that the first guest exports as a component.
     pub signatures: Vec<String>,
 }
@@ -52,22 +53,7 @@ pub enum SearchWork {
         inputs: Vec<Vec<u8>>,
         values: usize,
     },
-    Triage(TriageInputs),
-}
-
-#[derive(Serialize, Deserialize)]
-pub struct TriageInputs {
-    pub accepted: Vec<Vec<u8>>,
-    pub suspects: Vec<SuspectGroup>,
-    pub changed: Vec<CorpusChange>,
-}
-
-/// A suspect file of the corpus that has agreed in an earlier search.
-#[derive(Serialize, Deserialize)]
-pub struct CorpusChange {
-    pub bytes: Vec<u8>,
-    /// For each accepted finding, whether that finding has differed in such a search.
-    pub agreed_beside: Vec<bool>,
+    Triage(Vec<SuspectGroup>),
 }
 
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
@@ -91,8 +77,8 @@ pub struct SuspectGroup {
     /// The best input, with the number of the first.
     pub example: NumberedInput,
     pub mutations: MutationCount,
-    /// If the example is an accepted finding, its index among those.
-    pub accepted: Option<usize>,
+    /// Whether the example is an accepted finding that excuses the others.
+    pub is_accepted: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -150,6 +136,7 @@ impl InputTally {
 pub struct InputProposal {
     pub input: NumberedInput,
     pub status: InputStatus,
+    pub is_reviewed: bool,
     /// For each guest; `None` if it was stopped.
     pub gas: Vec<Option<u64>>,
     pub features: Vec<CoverageFeature>,

@@ -26,7 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// All that a worker gets at its start.
 pub struct SearchedGuests {
     pub codes: Vec<CodeFile>,
-    /// One for each guest, and then the same for each other seed and time.
+    /// One for each guest, and then the same for each other seed and time. The reviewed builds
+    /// follow, as their codes do.
     pub jobs: Vec<EngineJob>,
     pub setup: WorkerSetup,
 }

@@ -6,17 +6,12 @@ use compute_compare::{
     ComparedInput, Comparison, ComparisonReport, RecordedResults, SearchTotals, content_digits,
 };
 use compute_files::inputs::InputFile;
-use compute_files::left_out::first_of;
 use compute_interface::figures::{count, counted};
 use compute_layout::Verdict;
 use serde::Serialize;
 
-use crate::cause::FindingKind;
-use crate::history::AgreementHistory;
+use crate::cause::{FINDINGS_MAX, FindingKind};
 use crate::messages::{INPUT_BYTES_MAX, InputTally, MutationCount, NumberedInput};
-
-/// Limit on the findings that are saved and explained.
-const FINDINGS_MAX: usize = 10;
 
 const QUOTED_BYTES_MAX: usize = 60;
 
@@ -44,10 +39,11 @@ pub struct SearchReport {
     pub(crate) on_scripts: Option<u64>,
     pub findings: Vec<SearchFinding>,
     omitted_findings: u64,
-    /// The mutations that have the cause of an accepted finding.
+    /// The mutations that an accepted finding excuses.
     pub(crate) excused: MutationCount,
-    /// The files of the corpus with a difference or a trap for which a finding stands.
-    pub(crate) represented_files: Vec<String>,
+    /// The indices of the user's inputs that are excused.
+    #[serde(skip)]
+    pub excused_seeds: Vec<usize>,
     /// The inputs of the corpus that are not suspect, the shortest first.
     #[serde(skip)]
     pub kept: Vec<NumberedInput>,
@@ -55,9 +51,6 @@ pub struct SearchReport {
     /// is unknown. `None` if an interrupt has left files unread.
     #[serde(skip)]
     pub minimal: Option<Vec<NumberedInput>>,
-    /// The part of the history that this search has seen.
-    #[serde(skip)]
-    pub history: AgreementHistory,
     #[serde(skip)]
     pub failure: Option<anyhow::Error>,
     /// That of the first seed.
@@ -187,13 +180,6 @@ impl SearchReport {
         if self.omitted_findings > 0 {
             lines
                 .push(format!("{} more; fix these first, and search again", self.omitted_findings));
-        }
-        if !self.represented_files.is_empty() {
-            lines.push(format!(
-                "new or accepted findings also stand for {}; compare those to review them: {}",
-                counted(self.represented_files.len() as u64, "corpus file"),
-                first_of(&self.represented_files)
-            ));
         }
         report.more_rows.extend([("search", self.lines()), ("findings", lines)]);
     }

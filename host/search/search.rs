@@ -6,27 +6,22 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{anyhow, ensure};
-use compute_compare::{
-    ComparedGuest, ComparedInput, Comparison, ScreeningOptions, content_digits, in_chunks,
-};
+use compute_compare::{ComparedGuest, ComparedInput, Comparison, ScreeningOptions, in_chunks};
 use compute_interface::figures::{count, counted};
 use compute_rerun::{EngineJob, SliceSource};
 use compute_sandbox::ComponentSummary;
 
-use crate::campaign::{SearchCampaign, SeedOrigin};
+use crate::campaign::{SearchCampaign, SeedOrigin, SeedResults};
 use crate::cause::FindingKind;
 use crate::code_map::CodeMap;
 use crate::compiler::compile;
 use crate::corpus::SearchCorpus;
 use crate::coverage::SearchCoverage;
-use crate::history::AgreementHistory;
-use crate::messages::{
-    CorpusChange, INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, TriageInputs,
-    WorkerSetup,
-};
+use crate::messages::{INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, WorkerSetup};
 use crate::pool::{SearchPool, SearchedGuests};
 use crate::probes;
 use crate::report::{SearchEnd, SearchReport};
+use crate::review::SearchReview;
 
 /// Without a limit of the user, the search ends at the first of these: after about a minute.
 const DEFAULT_INPUTS: u64 = 500_000;
@@ -44,7 +39,6 @@ pub struct SearchOptions<'a> {
     pub bytes_max: Option<usize>,
     /// The inputs that earlier searches have kept.
     pub earlier: &'a [ComparedInput],
-    pub history: &'a AgreementHistory,
     /// The directory in which the caller will save the findings.
     pub findings: &'a Path,
     /// The accepted findings that it has are also the last inputs of the comparison.
@@ -58,19 +52,27 @@ pub struct InputSearch {
 }
 
 impl InputSearch {
-    /// If the user `accepts` findings, each stands for fewer inputs.
-    pub fn compile(comparison: &Comparison<'_>, accepts: bool) -> anyhow::Result<Self> {
+    /// Beside a script, the `review` excuses nothing.
+    pub fn compile(
+        comparison: &Comparison<'_>,
+        review: Option<&SearchReview<'_>>,
+    ) -> anyhow::Result<Self> {
         let guests: Vec<_> = comparison.guests.iter().filter(|it| !it.is_script).collect();
         ensure!(
             !guests.is_empty(),
             "the coverage of a script would be that of its interpreter; name a compiled guest too"
         );
-        comparison.begin_phase("guests compiled for coverage", guests.len());
-        let compiled = in_chunks(&guests, comparison.threads, |chunk| {
+        let review = review.filter(|_| guests.len() == comparison.guests.len());
+        let reviewed = review.and_then(|it| it.builds).unwrap_or_default();
+        let all: Vec<_> =
+            guests.iter().copied().chain(reviewed.iter().map(|it| &it.build)).collect();
+        comparison.begin_phase("guests compiled for coverage", all.len());
+        let compiled = in_chunks(&all, comparison.threads, |chunk| {
             let compiled = chunk.iter().map(|it| compile(&it.guest));
             (compiled.inspect(|_| comparison.bar.inc(1)).collect(), Duration::ZERO)
         });
-        let (codes, maps) = compiled.into_iter().collect::<anyhow::Result<_>>()?;
+        let (codes, mut maps): (_, Vec<_>) = compiled.into_iter().collect::<anyhow::Result<_>>()?;
+        maps.truncate(guests.len());
         let job = |guest: &ComparedGuest, hidden| EngineJob {
             observes: Some(comparison.rules.detail()),
             ..guest.job(&comparison.inputs[0].file, SliceSource::Bytes([].into()), hidden)
@@ -78,8 +80,8 @@ impl InputSearch {
         let mut rules = comparison.rules.clone();
         rules.ignores_rejected &= !comparison.guests[0].is_script;
         let signatures = ComponentSummary::of(guests[0].guest.wasm()).functions;
-        let setup =
-            WorkerSetup { map: CodeMap::new(maps), rules, has_narrow_causes: accepts, signatures };
+        let review = review.map(SearchReview::setup);
+        let setup = WorkerSetup { map: CodeMap::new(maps), rules, review, signatures };
         let mut jobs = Vec::new();
         for hidden in [comparison.hidden()].into_iter().chain(comparison.other_hidden()) {
             jobs.extend(guests.iter().map(|guest| job(guest, hidden)));
@@ -92,6 +94,7 @@ impl InputSearch {
                 "recording the coverage needs a memory of {needed} bytes; raise --memory"
             );
         }
+        jobs.extend(reviewed.iter().map(|it| job(&it.build, comparison.hidden())));
         Ok(Self {
             names: guests.iter().map(|it| it.guest.name.clone()).collect(),
             guests: Arc::new(SearchedGuests { codes, jobs, setup }),
@@ -116,7 +119,7 @@ impl InputSearch {
         let mut pool = SearchPool::start(&self.guests, comparison.threads)?;
         let ScreeningOptions { accepted, is_interrupted, .. } = options.screening;
         let users = comparison.inputs.len() - accepted.len();
-        campaign.add_seeds(
+        let SeedResults { failed, reviewed, .. } = campaign.add_seeds(
             &mut pool,
             &comparison.inputs[..users],
             SeedOrigin::User,
@@ -135,11 +138,6 @@ impl InputSearch {
             campaign.add_seeds(&mut pool, options.earlier, SeedOrigin::Search, is_interrupted)?;
         let has_run_all_files = !is_interrupted();
         let stopped = contents(&earlier.stopped)?;
-        let has_script = comparison.guests.len() > self.names.len();
-        // Against a script, no cause excuses anything.
-        let excusing = if has_script { &[] } else { accepted };
-        let failed = contents(if excusing.is_empty() { &[] } else { &earlier.failed })?.into_iter();
-        let changed = failed.filter_map(|it| options.history.changed_file(it, excusing)).collect();
         campaign.report.extension =
             comparison.inputs[0].file.source.extension().unwrap_or_default().into();
 
@@ -151,7 +149,11 @@ impl InputSearch {
         let is_spent = is_interrupted();
         let is_interrupted = &|| !is_spent && is_interrupted();
         comparison.begin_phase("findings examined", campaign.corpus.suspects.len());
-        let shown = self.triage(&mut campaign, excusing, changed, is_interrupted);
+        self.triage(&mut campaign, is_interrupted);
+        // Without a finding, an accepted one stands for each seed that has failed.
+        let are_all_excused =
+            self.guests.setup.review.is_some() && campaign.report.findings.is_empty();
+        campaign.report.excused_seeds = if are_all_excused { failed } else { reviewed };
 
         let coverage = self.coverage_of(&campaign);
         let unjudged = [earlier.stopped, earlier.unread].concat();
@@ -164,8 +166,6 @@ impl InputSearch {
         screened.unwrap_or_else(|error| report.fail(error));
         report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
         report.minimal = has_run_all_files.then(|| minimal(&corpus, stopped));
-        let kept = report.kept.iter().map(|input| content_digits(&input.bytes));
-        report.history = AgreementHistory::of_search(&shown, &kept.chain(earlier.agreed).collect());
         if is_interrupted() {
             report.end = SearchEnd::Interrupt;
         }
@@ -175,9 +175,6 @@ impl InputSearch {
             |it: &ComparedInput| report.findings.iter().any(|f| f.path == it.file.source);
         let unjudged = unjudged.into_iter().filter(|input| !is_finding(input));
         comparison.inputs.splice(users..users, unjudged.cloned());
-        let represented = earlier.failed.into_iter().filter(|input| !is_finding(input));
-        report.represented_files =
-            represented.map(|it| it.file.source.display().to_string()).collect();
         Ok((report, coverage))
     }
 
@@ -189,21 +186,12 @@ impl InputSearch {
         SearchCoverage::of(&self.names, &self.guests.setup.map, &campaign.corpus.reached)
     }
 
-    /// Returns the accepted findings that still show something. Without a reply, the suspects are
-    /// the findings as they are.
-    fn triage<'a>(
-        &self,
-        campaign: &mut SearchCampaign<'_>,
-        accepted: &'a [Vec<u8>],
-        changed: Vec<CorpusChange>,
-        is_interrupted: &dyn Fn() -> bool,
-    ) -> Vec<&'a [u8]> {
+    /// Without a reply, the suspects are the findings as they are.
+    fn triage(&self, campaign: &mut SearchCampaign<'_>, is_interrupted: &dyn Fn() -> bool) {
         let suspects = std::mem::take(&mut campaign.corpus.suspects).into_values();
         let mut groups: Vec<_> = suspects.map(|(_, group)| group).collect();
-        let inputs =
-            TriageInputs { accepted: accepted.to_vec(), suspects: groups.clone(), changed };
         let reply = SearchPool::start(&self.guests, 1).and_then(|mut pool| {
-            pool.submit(campaign.task(SearchWork::Triage(inputs)));
+            pool.submit(campaign.task(SearchWork::Triage(groups.clone())));
             pool.next(is_interrupted)
         });
         let report = &mut campaign.report;
@@ -211,10 +199,8 @@ impl InputSearch {
             groups = reply.groups;
         }
         let map = &self.guests.setup.map;
-        let mut shown = Vec::new();
-        for SuspectGroup { cause, example, mutations, accepted: index } in groups {
-            if let Some(finding) = index.and_then(|index| accepted.get(index)) {
-                shown.push(&finding[..]);
+        for SuspectGroup { cause, example, mutations, is_accepted } in groups {
+            if is_accepted {
                 report.excused.add(mutations);
                 continue;
             }
@@ -229,7 +215,6 @@ impl InputSearch {
                  lower --search, and keep its progress with --corpus"
             ));
         }
-        shown
     }
 }
 

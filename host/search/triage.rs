@@ -1,11 +1,12 @@
 //! Triage: leaves one input for each cause, and shrinks it while that cause stays. An accepted
-//! finding takes the place of the inputs that it explains.
+//! finding takes the place of the reviewed inputs that it explains.
 
 use compute_compare::{BatchTest, ShrinkBudget, shrink};
 
-use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
+use crate::cause::{FINDINGS_MAX, FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::guests::ProbedGuests;
-use crate::messages::{CorpusChange, MutationCount, NumberedInput, SuspectGroup, TriageInputs};
+use crate::messages::{MutationCount, NumberedInput, SuspectGroup, WorkerSetup};
+use crate::review::ResultChange;
 use crate::trial::ProbedTrial;
 
 /// The budget for shrinking all inputs: about half a minute.
@@ -23,7 +24,7 @@ struct TriagedInput {
 }
 
 impl TriagedInput {
-    fn explains(&self, other: &Self, is_narrow: bool) -> bool {
+    fn explains(&self, other: &Self) -> bool {
         let own = &self.group.cause;
         let theirs = &other.group.cause;
         let is_difference = own.kind == FindingKind::Difference;
@@ -36,7 +37,14 @@ impl TriagedInput {
             && own.outcomes == theirs.outcomes
             && !self.trial.complaint.is_empty()
             && self.trial.complaint == other.trial.complaint;
-        own == theirs || !is_narrow && (has_same_complaint || has_same_turn)
+        let has_same_path = (&own.outcomes, &own.turning_blocks, &own.contrasts)
+            == (&theirs.outcomes, &theirs.turning_blocks, &theirs.contrasts);
+        has_same_path || has_same_complaint || has_same_turn
+    }
+
+    /// Returns whether it is an accepted finding whose results the reviewed builds do not have.
+    fn is_newly_accepted(&self) -> bool {
+        self.group.is_accepted && self.trial.change != ResultChange::Same
     }
 }
 
@@ -47,37 +55,33 @@ pub struct SuspectTriage<'a, 'b> {
 }
 
 impl SuspectTriage<'_, '_> {
-    pub fn run(mut self, inputs: TriageInputs) -> Vec<SuspectGroup> {
+    pub fn run(mut self, suspects: Vec<SuspectGroup>) -> Vec<SuspectGroup> {
         let mut groups = Vec::new();
-        for (index, bytes) in inputs.accepted.into_iter().enumerate() {
-            let finding = self.examined(NumberedInput { number: 0, bytes });
-            groups.extend(finding.map(|it| SuspectGroup { accepted: Some(index), ..it.group }));
+        for bytes in self.guests.setup.review.iter().flat_map(|it| &it.accepted) {
+            let finding = self.examined(NumberedInput { number: 0, bytes: bytes.clone() });
+            groups.extend(finding.map(|it| SuspectGroup { is_accepted: true, ..it.group }));
         }
-        groups.extend(inputs.suspects);
-        let mut groups: Vec<_> = self.distinct(groups).into_iter().map(|it| it.group).collect();
+        groups.extend(suspects);
+        let (findings, variants) = self.distinct(groups);
+        let mut groups: Vec<_> = findings.into_iter().map(|it| it.group).collect();
         let mut gas_left = TOTAL_GAS;
-        for SuspectGroup { example, .. } in groups.iter_mut().filter(|it| it.accepted.is_none()) {
-            example.bytes = self.shrunk(std::mem::take(&mut example.bytes), &mut gas_left);
+        for SuspectGroup { example, .. } in groups.iter_mut().filter(|it| !it.is_accepted) {
+            let bytes = std::mem::take(&mut example.bytes);
+            example.bytes = self.shrunk(bytes, FindingCause::without_results, &mut gas_left);
         }
-        let mut findings = self.distinct(groups);
-        for file in inputs.changed {
-            self.add_changed(file, &mut findings);
+        let mut groups: Vec<_> = self.distinct(groups).0.into_iter().map(|it| it.group).collect();
+        // Other results are findings of their own, in the room that the causes leave.
+        for mut variant in variants {
+            let new = || groups.iter().filter(|it| !it.is_accepted);
+            if new().count() < FINDINGS_MAX
+                && new().all(|it| it.cause.results != variant.cause.results)
+            {
+                let bytes = variant.example.bytes;
+                variant.example.bytes = self.shrunk(bytes, FindingCause::clone, &mut gas_left);
+                groups.push(variant);
+            }
         }
-        findings.into_iter().map(|it| it.group).collect()
-    }
-
-    /// The file is not shrunk, because it could become the accepted finding with its cause.
-    fn add_changed(&mut self, file: CorpusChange, findings: &mut Vec<TriagedInput>) {
-        let Some(next) = self.examined(NumberedInput { number: 0, bytes: file.bytes }) else {
-            return;
-        };
-        let explains = |finding: &TriagedInput| {
-            finding.group.accepted.is_none_or(|index| !file.agreed_beside[index])
-                && finding.explains(&next, self.guests.setup.has_narrow_causes)
-        };
-        if !findings.iter().any(explains) {
-            findings.push(next);
-        }
+        groups
     }
 
     /// Returns `None` unless the input is suspect.
@@ -85,7 +89,7 @@ impl SuspectTriage<'_, '_> {
         let trial = self.trial(&example.bytes);
         let (cause, rank) = self.cause(&trial, example.bytes.len())?;
         let mutations = MutationCount::default();
-        let group = SuspectGroup { cause, example, mutations, accepted: None };
+        let group = SuspectGroup { cause, example, mutations, is_accepted: false };
         Some(TriagedInput { group, trial, rank })
     }
 
@@ -100,26 +104,43 @@ impl SuspectTriage<'_, '_> {
         trial.cause(bytes, &self.usual, self.guests.setup)
     }
 
-    /// Merges each group into a better one that explains it.
-    fn distinct(&mut self, groups: Vec<SuspectGroup>) -> Vec<TriagedInput> {
+    /// Merges each group into a better one that explains it. Also returns all groups whose results
+    /// need a review, the best first.
+    fn distinct(&mut self, groups: Vec<SuspectGroup>) -> (Vec<TriagedInput>, Vec<SuspectGroup>) {
         let mut ranked = Vec::new();
-        for SuspectGroup { example, mutations, accepted, .. } in groups {
+        for SuspectGroup { example, mutations, is_accepted, .. } in groups {
             if let Some(mut input) = self.examined(example) {
-                input.group = SuspectGroup { mutations, accepted, ..input.group };
+                input.group = SuspectGroup { mutations, is_accepted, ..input.group };
                 ranked.push(input);
             }
         }
         // One fault without a branch can have many causes, which must not displace the others.
         ranked.sort_by_key(|TriagedInput { group, rank, .. }| {
-            (group.accepted.is_none(), group.cause.kind, !group.cause.contrasts.is_empty(), *rank)
+            (!group.is_accepted, group.cause.kind, !group.cause.contrasts.is_empty(), *rank)
         });
-        let is_narrow = self.guests.setup.has_narrow_causes;
+        let WorkerSetup { review, rules, .. } = self.guests.setup;
+        let lacks_proposal = review.as_ref().is_some_and(|it| it.lacks_proposal);
+        let newly_accepted = ranked.iter().filter(|it| it.is_newly_accepted()).count();
+        let may_stand_for = |finding: &TriagedInput, next: &TriagedInput| {
+            let has_results = |results| results == finding.trial.results_digest(rules);
+            let was_reported = || {
+                newly_accepted >= FINDINGS_MAX || next.group.cause.results.is_none_or(has_results)
+            };
+            !finding.group.is_accepted
+                || next.trial.is_reviewed
+                || lacks_proposal && finding.is_newly_accepted() && was_reported()
+        };
         let mut distinct: Vec<TriagedInput> = Vec::new();
+        let mut variants = Vec::new();
         for next in ranked {
-            match distinct
-                .iter_mut()
-                .find(|it| next.group.accepted.is_none() && it.explains(&next, is_narrow))
-            {
+            let better = distinct.iter_mut().find(|it| {
+                !next.group.is_accepted && it.explains(&next) && may_stand_for(it, &next)
+            });
+            let is_excused = better.as_ref().is_some_and(|it| it.group.is_accepted);
+            if !is_excused && next.group.cause.results.is_some() {
+                variants.push(next.group.clone());
+            }
+            match better {
                 Some(TriagedInput { group, .. }) => {
                     group.example.number = group.example.number.min(next.group.example.number);
                     group.mutations.add(next.group.mutations);
@@ -127,10 +148,16 @@ impl SuspectTriage<'_, '_> {
                 None => distinct.push(next),
             }
         }
-        distinct
+        (distinct, variants)
     }
 
-    fn shrunk(&mut self, input: Vec<u8>, gas_left: &mut u64) -> Vec<u8> {
+    /// Keeps the `part` of the input's cause.
+    fn shrunk(
+        &mut self,
+        input: Vec<u8>,
+        part: fn(&FindingCause) -> FindingCause,
+        gas_left: &mut u64,
+    ) -> Vec<u8> {
         let mut best = self.trial(&input);
         let runs = (SHRINK_GAS / best.gas.max(1)).clamp(SHRINK_RUNS_MIN, SHRINK_RUNS_MAX);
         let runs = runs.min(*gas_left / best.gas.max(1));
@@ -141,7 +168,8 @@ impl SuspectTriage<'_, '_> {
             let trial = self.trial(candidate);
             *gas_left = gas_left.saturating_sub(trial.gas);
             let causes = self.cause(&trial, 0).zip(self.cause(&best, 0));
-            let is_kept = causes.is_some_and(|((new, rank), (old, max))| new == old && rank <= max);
+            let is_kept = causes
+                .is_some_and(|((new, rank), (old, max))| part(&new) == part(&old) && rank <= max);
             if is_kept {
                 best = trial;
             }

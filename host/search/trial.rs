@@ -2,12 +2,14 @@
 
 use std::ops::Range;
 
-use compute_compare::{GuestResult, NoResult, RunClass};
+use compute_compare::{ComparisonRules, GuestResult, NoResult, RunClass};
+use compute_sandbox::digest::Digest;
 
-use crate::cause::{FindingCause, FindingKind, OutputContrast, SuspectRank, UsualPaths};
+use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::code_map::CodeMap;
 use crate::features::InputStatus;
 use crate::messages::{InputProposal, InputTally, NumberedInput, WorkerSetup};
+use crate::review::ResultChange;
 
 pub struct ProbedRun {
     pub class: RunClass,
@@ -21,6 +23,10 @@ pub struct ProbedRun {
 pub struct ProbedTrial {
     pub status: InputStatus,
     pub kind: Option<FindingKind>,
+    /// Its results beside those of the reviewed builds.
+    pub change: ResultChange,
+    /// Whether it has their results, or is an accepted finding, whose name pins its results.
+    pub is_reviewed: bool,
     pub tally: InputTally,
     /// The logs of the guests that have not succeeded.
     pub complaint: Vec<u8>,
@@ -46,7 +52,7 @@ impl ProbedTrial {
         &self,
         bytes: usize,
         usual: &UsualPaths,
-        WorkerSetup { map, has_narrow_causes, .. }: &WorkerSetup,
+        WorkerSetup { map, review, rules, .. }: &WorkerSetup,
     ) -> Option<(FindingCause, SuspectRank)> {
         let kind = self.kind?;
         let affected = match kind {
@@ -61,8 +67,16 @@ impl ProbedTrial {
             (run.class == affected && !all_reject).then(|| run.outcome.to_owned())
         };
         let outcomes = self.runs.iter().map(outcome).collect();
-        let mut cause =
-            FindingCause { kind, outcomes, place: None, turning_blocks: vec![], contrasts: vec![] };
+        let needs_review = review.is_some() && !self.is_reviewed && kind != FindingKind::Costly;
+        let mut cause = FindingCause {
+            kind,
+            outcomes,
+            place: None,
+            turning_blocks: Vec::new(),
+            contrasts: Vec::new(),
+            is_reviewed: self.is_reviewed,
+            results: needs_review.then(|| self.results_digest(rules)),
+        };
         let mut rank = SuspectRank { rare_blocks: 0, bytes };
         for run in
             self.runs.iter().filter(|it| it.class == affected || kind == FindingKind::Difference)
@@ -81,18 +95,28 @@ impl ProbedTrial {
             });
         }
         if kind == FindingKind::Difference && cause.turning_blocks.is_empty() {
-            let contrast = |runs: &[ProbedRun]| {
-                OutputContrast::of(&runs[0].output, &runs[1].output, *has_narrow_causes)
-            };
-            cause.contrasts = self.runs.windows(2).map(contrast).collect();
+            cause.contrasts = self.runs.windows(2).map(|it| it[0].output < it[1].output).collect();
         }
         Some((cause, rank))
+    }
+
+    pub fn results_digest(&self, rules: &ComparisonRules) -> Digest {
+        let results =
+            self.results.iter().map(|it| it.as_ref().ok().map(|it| it.fingerprint(rules)));
+        Digest::of(format!("{:?}", Vec::from_iter(results)).as_bytes())
     }
 
     /// Returns a proposal that has no reason yet.
     pub fn proposal(&self, input: NumberedInput) -> InputProposal {
         let gas = self.runs.iter().map(|run| run.gas).collect();
-        InputProposal { input, status: self.status, gas, features: Vec::new(), cause: None }
+        InputProposal {
+            input,
+            status: self.status,
+            is_reviewed: self.is_reviewed,
+            gas,
+            features: Vec::new(),
+            cause: None,
+        }
     }
 }
 

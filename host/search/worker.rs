@@ -64,12 +64,15 @@ pub fn serve() -> io::Result<()> {
         let setup: &WorkerSetup = &receive(&socket)?;
         let arguments =
             FunctionArguments::of(&setup.signatures, &series.jobs[0].inputs.settings.args);
-        let (jobs, varied_jobs) = series.jobs.split_at(setup.map.guests.len());
+        let reviewed = setup.review.iter().flat_map(|it| &it.replaced).flatten().count();
+        let (jobs, reviewed_jobs) = series.jobs.split_at(series.jobs.len() - reviewed);
+        let (jobs, varied_jobs) = jobs.split_at(setup.map.guests.len());
         let mut worker = SearchWorker {
             guests: ProbedGuests {
                 setup,
                 jobs,
                 varied_jobs,
+                reviewed_jobs,
                 programs,
                 runner: SeriesRunner::default(),
                 failure: None,
@@ -110,9 +113,9 @@ impl SearchWorker<'_> {
                 let varies = inputs.iter().map(|it| self.guests.varies(it, gas_max, values));
                 self.reply.varies = varies.collect();
             }
-            SearchWork::Triage(inputs) => {
+            SearchWork::Triage(suspects) => {
                 let triage = SuspectTriage { guests: &mut self.guests, usual, gas_max };
-                self.reply.groups = triage.run(inputs);
+                self.reply.groups = triage.run(suspects);
             }
         }
         SearchReply { failure: self.guests.failure.take(), ..std::mem::take(&mut self.reply) }

@@ -6,6 +6,7 @@ mod classes;
 mod expected;
 mod planted;
 mod reports;
+mod reviewed;
 mod search;
 
 use serde_json::{Value, json};
@@ -13,6 +14,7 @@ use serde_json::{Value, json};
 use crate::support::{Ran, Workplace, wasi};
 
 const COPY: &str = "(call $show (call $read))";
+const READ: &str = "(drop (call $read))";
 const SAY: &str = "(call $say (i32.const 1))";
 const SAVE: &str = "(call $save)";
 const FAIL: &str = "(call $proc_exit (i32.const 1))";
@@ -125,8 +127,8 @@ fn each_product_of_a_guest_is_compared() {
         (SAVE, SAVE, "out/report.txt", json!(["files"])),
         ("", SAVE, "report.txt", json!(["files"])),
     ] {
-        saving_guest(&here, "old", "total 10", path, old);
-        saving_guest(&here, "new", "total 99", path, new);
+        saving_guest(&here, "old", "total 10", path, &format!("{READ} {old}"));
+        saving_guest(&here, "new", "total 99", path, &format!("{READ} {new}"));
         let found = report(&here, "old.wat new.wat in/a.txt --engines wasmi");
         assert_eq!(found["verdict"], "disagree", "{new}");
         assert_eq!(found["differences"][0]["aspects"], aspects);
@@ -176,8 +178,8 @@ fn a_dependence_on_a_hidden_input_is_reported() {
     let time_of_file = "(drop (call $fd_filestat_get (i32.const 0) (i32.const 976)))";
     for (body, hidden) in [
         (if_long(RANDOM), "seed"),
-        (format!("{CLOCK} {SHOW}"), "time"),
-        (format!("{time_of_file} {SHOW}"), "time"),
+        (format!("{READ} {CLOCK} {SHOW}"), "time"),
+        (format!("{READ} {time_of_file} {SHOW}"), "time"),
     ] {
         guest(&here, "old", "debug", &body);
         guest(&here, "new", "release", &body);

@@ -341,7 +341,12 @@ fn a_finding_that_b6c19bde_has_accepted_stays_accepted() {
     let here = written_by("b6c19bde-proofs");
     let compare = "compare search/old.wat search/new.wat search/year.txt --engines winch";
     let search = format!("{compare} --search=2000 --corpus search/corpus");
-    printed(&here, &format!("{search} --accept search/known"));
+    let job = format!("{search} --accept search/known");
+    printed(&here, &job);
+    printed(&here, &job);
+    // The corpus has adopted the present build, and does so only once.
+    std::fs::remove_file(here.path("search/corpus/.reviewed-builds")).unwrap();
+    assert_eq!(here.run(&job).code, 1);
     assert_eq!(here.run(&search).code, 1);
 }
 

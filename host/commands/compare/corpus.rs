@@ -1,27 +1,19 @@
 //! The files in the directory of `compare --corpus`.
 
-use std::fs::Permissions;
-use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use tempfile::NamedTempFile;
 
+use super::corpus_file::temporary_beside;
 use super::create_parent;
 use super::paths::{files_below, real_path};
+use super::reviewed::copy_kept_builds;
 use compute_base::node_files::{NodeFiles, read_up_to};
 use compute_base::private_file;
 use compute_compare::ComparedInput;
-use compute_search::{AgreementHistory, INPUT_BYTES_MAX, SearchReport};
+use compute_search::{INPUT_BYTES_MAX, SearchReport};
 
 pub const FINDINGS: &str = "findings";
-
-/// The name is hidden, so that the file is no input.
-const HISTORY: &str = ".history.json";
-
-/// Enough for ten million files.
-const HISTORY_BYTES_MAX: u64 = 256 << 20;
 
 pub fn create_corpus(directory: &Path) -> anyhow::Result<()> {
     std::fs::create_dir_all(directory)
@@ -53,49 +45,11 @@ pub fn save_input(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     create().with_context(|| format!("cannot write `{}`", path.display()))
 }
 
-/// Copies the findings, which stay tests, and the history.
+/// Copies the findings, which stay tests, and the kept builds.
 pub fn copy_records(from: &Path, to: &Path) -> anyhow::Result<()> {
     let findings = from.join(FINDINGS);
     for finding in if findings.exists() { files_below(&findings)? } else { Vec::new() } {
         save_input(&to.join(FINDINGS).join(&finding.file.below), &finding.read(INPUT_BYTES_MAX)?)?;
     }
-    add_history(to, &read_history(from)?)
-}
-
-pub fn read_history(corpus: &Path) -> anyhow::Result<AgreementHistory> {
-    let path = corpus.join(HISTORY);
-    let history = match read_up_to(&path, HISTORY_BYTES_MAX) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
-        read => read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)),
-    };
-    history.with_context(|| {
-        format!(
-            "cannot read `{}`, which records the files that have agreed; restore it, or remove it",
-            path.display()
-        )
-    })
-}
-
-/// Reads the file again, because another search may have added to it.
-pub fn add_history(corpus: &Path, more: &AgreementHistory) -> anyhow::Result<()> {
-    let mut history = read_history(corpus)?;
-    if !history.add(more) {
-        return Ok(());
-    }
-    let path = corpus.join(HISTORY);
-    let replace = || -> io::Result<()> {
-        let file = temporary_beside(&path, &serde_json::to_vec_pretty(&history)?)?;
-        file.as_file().sync_all()?;
-        Ok(file.persist(&path).map(drop)?)
-    };
-    replace().with_context(|| format!("cannot write `{}`", path.display()))
-}
-
-/// The file has the usual mode, because the users of a project may share its corpus.
-fn temporary_beside(path: &Path, bytes: &[u8]) -> io::Result<NamedTempFile> {
-    let mut file = tempfile::Builder::new()
-        .permissions(Permissions::from_mode(0o666))
-        .tempfile_in(path.with_file_name(""))?;
-    file.write_all(bytes)?;
-    Ok(file)
+    copy_kept_builds(from, to)
 }

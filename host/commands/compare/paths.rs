@@ -1,13 +1,11 @@
 //! The paths of `node compare`: guests first, and then inputs.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 
 use super::CompareArgs;
-use crate::print_error;
+use super::reviewed::has_kept_builds;
 use crate::program::{self, ProgramLanguage};
 use compute_agents::known::KnownProgram;
 use compute_base::node_files::NodeFiles;
@@ -23,19 +21,11 @@ use compute_rerun::SliceSource;
 
 const REMEDY: &str = "name each guest with --guest, and all paths are inputs";
 
-/// The first bytes of ELF, of Mach-O with one and with several CPUs, of PE, and of scripts.
-const NATIVE_STARTS: [&[u8]; 6] =
-    [b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"MZ\x90\0", b"#!/", b"#! /"];
-
 impl CompareArgs {
     /// Moves the leading programs to `guests`, unless the options have named these.
     pub(super) fn take_guests(&mut self, session: &Session) -> anyhow::Result<()> {
         let is_program = |path: &&PathBuf| is_program(path, session);
         if !self.guests.is_empty() {
-            if let ([_], Some(first)) = (&self.guests[..], self.paths.iter().find(is_program)) {
-                let first = first.display();
-                print_error("note", &format_args!("`{first}` is an input; a guest needs --guest"));
-            }
             return Ok(());
         }
         let leading = self.paths.iter().take_while(is_program).count();
@@ -68,17 +58,6 @@ impl CompareArgs {
         Ok(())
     }
 
-    /// Returns the named inputs that an operating system can run.
-    pub(super) fn native_programs(&self) -> Vec<PathBuf> {
-        let is_native = |path: &&PathBuf| {
-            let mut start = [0; 4];
-            path.is_file()
-                && File::open(path).and_then(|mut file| file.read_exact(&mut start)).is_ok()
-                && NATIVE_STARTS.iter().any(|magic| start.starts_with(magic))
-        };
-        self.paths.iter().filter(is_native).cloned().collect()
-    }
-
     /// Also returns the entries of the named directories that are no inputs.
     pub(super) fn inputs(
         &self,
@@ -86,7 +65,9 @@ impl CompareArgs {
         spool: &mut Spool,
     ) -> anyhow::Result<(Vec<ComparedInput>, Vec<LeftOutGroup>)> {
         let named = self.lists.named(&self.paths)?;
-        let list = self.filter.search(&named, WantedFiles::SlicesOrAll)?;
+        let mut list = self.filter.search(&named, WantedFiles::SlicesOrAll)?;
+        list.files.retain(|file| !has_kept_builds(&file.source));
+        list.left_out.hidden.retain(|path| !has_kept_builds(path.as_ref()));
         list.print_notes();
         let mut files = list.files;
         ensure!(!files.is_empty(), "no input is named; add a file or a directory");
@@ -126,7 +107,7 @@ pub fn files_below(directory: &Path) -> anyhow::Result<Vec<ComparedInput>> {
         Err(error) if error.is::<NoInputs>() => Vec::new(),
         list => {
             let mut list = list?;
-            // Both `.gitkeep` and the history belong here, and `--hidden` does not apply.
+            // Both `.gitkeep` and the kept builds belong here, and `--hidden` does not apply.
             list.left_out.hidden.retain(|path| Path::new(path).is_dir());
             list.print_notes();
             list.files

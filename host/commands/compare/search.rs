@@ -1,6 +1,5 @@
 //! The options of `compare --search`, and its results.
 
-use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,20 +8,26 @@ use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use serde_json::Value;
 
-use super::corpus::{
-    FINDINGS, add_history, copy_records, create_corpus, read_history, save_input, skip_own_files,
-};
-use super::paths::{files_below, real_path};
-use crate::ExitStatus;
+use super::corpus::{FINDINGS, copy_records, create_corpus, save_input, skip_own_files};
+use super::paths::files_below;
+use super::reviewed::CorpusReview;
+use crate::{ExitStatus, guest};
 use compute_base::quantity::{count, counts, duration, sizes};
 use compute_compare::{
     ComparedInput, Comparison, ComparisonReport, ReportOptions, ScreeningOptions,
 };
 use compute_interface::figures::counted;
 use compute_interface::terminal::on_interrupt;
-use compute_search::{INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchOptions, SearchReport};
+use compute_remote::Session;
+use compute_search::{
+    INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchEnd, SearchOptions, SearchReport,
+    SearchReview,
+};
 
 const REPEAT_TIME: Duration = Duration::from_millis(200);
+
+const NO_BUILDS: &str = "without a reviewed build, each file excuses only itself; a --corpus of \
+    compiled guests gets one when all findings of its last job are accepted";
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
@@ -67,6 +72,7 @@ pub struct SearchResults {
     shows_coverage: bool,
     /// The line about `--minimize`.
     minimized: Option<String>,
+    review: Option<CorpusReview>,
     /// These must not cost the report.
     pub errors: Vec<anyhow::Error>,
 }
@@ -86,8 +92,7 @@ impl SearchArgs {
     }
 
     /// Creates the directories, so that a search does not fail at its end, and returns the files
-    /// of the corpus. With `--accept`, files that the user has put there become
-    /// `inputs`, because no cause may excuse them.
+    /// of the corpus.
     pub fn open_corpus(
         &self,
         inputs: &mut Vec<ComparedInput>,
@@ -102,30 +107,35 @@ impl SearchArgs {
         }
         let Some(directory) = &self.corpus else { return Ok(Vec::new()) };
         create_corpus(directory)?;
-        let mut earlier = files_below(directory)?;
+        let earlier = files_below(directory)?;
         skip_own_files(&directory.canonicalize()?, inputs);
-        let named: HashSet<_> = inputs.iter().filter_map(real_path).cloned().collect();
-        let accepts = !self.accept.is_empty();
-        let foreign = earlier.extract_if(.., |file| accepts && !SearchReport::has_saved(file));
-        inputs.extend(foreign.filter(|file| real_path(file).is_none_or(|it| !named.contains(it))));
         Ok(earlier)
     }
 
-    /// Appends the findings to the inputs of the comparison.
+    /// Appends the findings to the inputs of the comparison, and completes the options of its
+    /// `report`.
     pub fn run(
         &self,
         comparison: &mut Comparison<'_>,
         earlier: &[ComparedInput],
-        report: &ReportOptions,
+        report: &mut ReportOptions,
+        session: &Session,
     ) -> anyhow::Result<SearchResults> {
-        let accepts = !self.accept.is_empty();
         let Some(inputs) = self.inputs() else {
-            let measure = || InputSearch::compile(comparison, accepts)?.coverage(comparison);
+            let measure = || InputSearch::compile(comparison, None)?.coverage(comparison);
             let coverage = self.coverage.then(measure).transpose()?;
             return Ok(SearchResults { coverage, shows_coverage: true, ..Default::default() });
         };
-        let history = self.corpus.as_deref().map(read_history).transpose()?.unwrap_or_default();
-        let search = InputSearch::compile(comparison, accepts)?;
+        let kept = self.open_review(comparison, &report.accepted, session)?;
+        let review = report.accepts.then(|| SearchReview {
+            accepted: &report.accepted,
+            builds: kept.as_ref().and_then(|it| it.builds.as_deref()),
+            lacks_proposal: kept.as_ref().is_some_and(|it| it.lacks_proposal),
+        });
+        let search = InputSearch::compile(comparison, review.as_ref())?;
+        let replaced = review.and_then(|it| it.builds?.last());
+        let of_last = replaced.filter(|it| it.guest + 1 == comparison.guests.len());
+        report.reviewed = of_last.map(|it| it.build.clone());
         on_interrupt(end_search)?;
         let options = SearchOptions {
             inputs,
@@ -133,7 +143,6 @@ impl SearchArgs {
             seed: self.search_seed,
             bytes_max: self.search_bytes.map(|bytes| bytes as usize),
             earlier,
-            history: &history,
             findings: &self.corpus.clone().unwrap_or_default().join(FINDINGS),
             screening: ScreeningOptions {
                 sample: report.sample,
@@ -141,12 +150,15 @@ impl SearchArgs {
                 is_interrupted: &|| IS_INTERRUPTED.load(Ordering::Relaxed),
             },
         };
-        let (mut report, coverage) = search.run(comparison, &options)?;
+        let (mut found, coverage) = search.run(comparison, &options)?;
+        report.search = Some(found.totals());
+        report.excused_inputs = std::mem::take(&mut found.excused_seeds);
         Ok(SearchResults {
-            errors: self.save(&report).err().into_iter().chain(report.failure.take()).collect(),
+            errors: self.save(&found).err().into_iter().chain(found.failure.take()).collect(),
+            review: kept,
             shows_coverage: self.coverage,
             coverage: Some(coverage),
-            minimized: self.minimize.as_ref().map(|directory| match &report.minimal {
+            minimized: self.minimize.as_ref().map(|directory| match &found.minimal {
                 Some(inputs) => {
                     format!(
                         "{} in `{}`",
@@ -156,8 +168,43 @@ impl SearchArgs {
                 }
                 None => "nothing, because not all inputs had run before the interrupt".to_owned(),
             }),
-            search: Some(report),
+            search: Some(found),
         })
+    }
+
+    /// A script is no build, so nothing is kept beside one.
+    fn open_review(
+        &self,
+        comparison: &Comparison<'_>,
+        accepted: &[Vec<u8>],
+        session: &Session,
+    ) -> anyhow::Result<Option<CorpusReview>> {
+        let has_script = comparison.guests.iter().any(|guest| guest.is_script);
+        let Some(corpus) = self.corpus.as_ref().filter(|_| !self.accept.is_empty() && !has_script)
+        else {
+            return Ok(None);
+        };
+        CorpusReview::open(corpus, comparison, accepted, &guest::caching_reader(session)?).map(Some)
+    }
+
+    /// Writes the files of the corpus that depend on the verdict.
+    pub fn save_records(
+        &self,
+        results: &SearchResults,
+        comparison: &Comparison<'_>,
+        report: &ComparisonReport,
+    ) -> anyhow::Result<()> {
+        let Some((corpus, search)) = self.corpus.as_ref().zip(results.search.as_ref()) else {
+            return Ok(());
+        };
+        let is_complete = results.errors.is_empty() && search.end != SearchEnd::Interrupt;
+        if let Some(review) = results.review.as_ref().filter(|_| is_complete) {
+            review.keep(&comparison.guests, report)?;
+        }
+        match self.minimize.as_ref().filter(|_| search.minimal.is_some()) {
+            Some(directory) => copy_records(corpus, directory),
+            None => Ok(()),
+        }
     }
 
     /// Tries each file, and returns the first error.
@@ -174,12 +221,6 @@ impl SearchArgs {
             let path = directory.join(report.file_name(&input.bytes));
             result = result.and(save_input(&path, &input.bytes));
         }
-        if let Some(corpus) = &self.corpus {
-            result = result.and(add_history(corpus, &report.history));
-            if let Some(directory) = self.minimize.as_ref().filter(|_| report.minimal.is_some()) {
-                result = result.and(copy_records(corpus, directory));
-            }
-        }
         result
     }
 }
@@ -188,6 +229,10 @@ impl SearchResults {
     pub fn add_to(&self, report: &mut ComparisonReport) {
         self.search.iter().for_each(|search| search.add_to(report));
         report.more_rows.push(("minimized", Vec::from_iter(self.minimized.clone())));
+        let has_builds = self.review.as_ref().is_some_and(|it| it.builds.is_some());
+        if self.search.is_some() && !has_builds && report.has_accepted_and_new_findings() {
+            report.more_rows.push(("accepted", vec![NO_BUILDS.to_owned()]));
+        }
         // The coverage says how much an agreement is worth.
         let agrees = !self.search.as_ref().is_some_and(SearchReport::has_difference_or_trap);
         if let Some(coverage) = self.coverage.as_ref().filter(|_| agrees || self.shows_coverage) {

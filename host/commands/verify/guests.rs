@@ -14,7 +14,7 @@ use crate::{ExitStatus, guest, matrix, print_error};
 use compute_base::text::printable;
 use compute_compare::{
     ComparedGuest, ComparedInput, Comparison, ComparisonReport, ComparisonRules, Matrix,
-    ReportOptions, RunCount,
+    ReportOptions, RunClass, RunCount,
 };
 use compute_files::Spool;
 use compute_files::inputs::InputFile;
@@ -88,8 +88,11 @@ pub fn compare(
     if found.agrees() {
         let time = args.proof.job_inputs().world.time_unix_ms;
         let mut report = vary_world(verifier, &guests, engines[0], &inputs, name, time);
-        match report.inputs.remove(0).verdict {
+        let input = report.inputs.remove(0);
+        match input.verdict {
             Verdict::Disagree(why) => found.disagreements.push(why),
+            // The matrix has judged the results themselves.
+            _ if input.class != RunClass::Stopped => {}
             Verdict::Unverifiable(why) if guests.len() > 1 => found.failures.push(why),
             // The engines agree on that stop.
             Verdict::Unverifiable(why) => warnings.push(why),

@@ -8,8 +8,10 @@ use serde::Serialize;
 
 use super::{ComparisonReport, ReportOptions};
 use crate::comparison::{Comparison, TrialRecord};
+use crate::explanation::Explanation;
 use crate::finding_name::{RecordedResults, content_digits};
 use crate::result::RunClass;
+use crate::rules::ComparisonRules;
 use crate::symptom::SHRUNK_BYTES_MAX;
 
 /// Limit on the user's inputs for which a warning says how to accept them.
@@ -26,18 +28,26 @@ pub enum Acceptance {
 }
 
 impl Comparison<'_> {
-    /// `marks` are those of the first trial of each input.
+    /// `marks` are those of the first trial of each input. Returns the findings that fail only
+    /// because their results are not those of the reviewed build.
     pub(super) fn accept(
         &self,
         records: &[TrialRecord],
         marks: &[String],
         options: &ReportOptions,
         report: &mut ComparisonReport,
-    ) {
+    ) -> Vec<Explanation> {
         let first = options.split(records).0.len();
+        let mut changes = self.changes_since_review(&records[first..], options);
+        for change in &changes {
+            report.inputs[change.index].verdict = Verdict::Disagree(change.why.clone());
+            report.inputs[change.index].is_equal = false;
+        }
         let mut accepted = HashSet::new();
         for (index, content) in (first..).zip(&options.accepted) {
-            let (acceptance, warning) = self.acceptance(&records[index], content, &marks[index]);
+            let change = changes.iter().find(|it| it.index == index);
+            let (acceptance, warning) =
+                self.acceptance(&records[index], change, content, &marks[index]);
             let input = &mut report.inputs[index];
             report.warnings.extend(warning.map(|warning| format!("`{}` {warning}", input.input)));
             input.acceptance = Some(acceptance);
@@ -52,8 +62,11 @@ impl Comparison<'_> {
                 let content = self.inputs[index].read(bytes_max);
                 content.is_ok_and(|content| accepted.contains(&(&content[..], &marks[index])))
             };
+            let is_excused = || options.excused_inputs.binary_search(&index).is_ok() || is_copy();
             if input.acceptance == Some(Acceptance::Accepted)
-                || !self.symptoms(&records[index]).is_empty() && is_copy()
+                || input.acceptance.is_none()
+                    && !self.symptoms(&records[index]).is_empty()
+                    && is_excused()
             {
                 (input.verdict, input.acceptance) = (Verdict::Agree, Some(Acceptance::Accepted));
             }
@@ -70,6 +83,48 @@ impl Comparison<'_> {
                 self.accepted_name(&records[index], &content, &marks[index])
             ));
         }
+        for (index, input) in report.inputs.iter().enumerate().skip(first) {
+            if input.verdict != Verdict::Agree {
+                let content = self.inputs[index].read(SHRUNK_BYTES_MAX).unwrap_or_default();
+                report.unaccepted.push((content_digits(&content), marks[index].clone()));
+            }
+        }
+        changes.retain(|change| !report.inputs[change.index].is_accepted());
+        changes
+    }
+
+    /// Compares the last guest with its reviewed build, on the `findings` without a symptom.
+    fn changes_since_review(
+        &self,
+        findings: &[TrialRecord],
+        options: &ReportOptions,
+    ) -> Vec<Explanation> {
+        let Some((reviewed, last)) = options.reviewed.as_ref().zip(self.guests.last()) else {
+            return Vec::new();
+        };
+        let pair = Comparison {
+            verifier: self.verifier,
+            expected: None,
+            guests: vec![reviewed.clone(), last.clone()],
+            inputs: self.inputs.clone(),
+            rules: ComparisonRules { ignores_rejected: false, ..self.rules.clone() },
+            threads: self.threads,
+            bar: self.bar.clone(),
+        };
+        let is_plain = |it: &&TrialRecord| !it.judgement.is_ignored && self.symptoms(it).is_empty();
+        let trials: Vec<_> = findings.iter().filter(is_plain).map(|it| it.trial).collect();
+        pair.begin_phase("findings on the reviewed build", trials.len());
+        let mut changes = Vec::new();
+        for record in pair.run_trials(&trials) {
+            if let Some(mismatch) = record.judgement.mismatches.first() {
+                let mut change =
+                    pair.explain(&record, &[0, 1], mismatch.sentence(&pair.side_names()));
+                // No command can name that build.
+                change.sides[0].command.clear();
+                changes.push(change);
+            }
+        }
+        changes
     }
 
     fn accepted_name(&self, record: &TrialRecord, content: &[u8], marks: &str) -> String {
@@ -83,15 +138,15 @@ impl Comparison<'_> {
     fn acceptance(
         &self,
         record: &TrialRecord,
+        change: Option<&Explanation>,
         content: &[u8],
         marks: &str,
     ) -> (Acceptance, Option<String>) {
         let input = &self.inputs[record.trial.input];
+        let differs = change.is_some() || !record.judgement.mismatches.is_empty();
         match RecordedResults::of(input, content) {
-            RecordedResults::Costly if record.judgement.mismatches.is_empty() && !traps(record) => {
-                (Acceptance::Accepted, None)
-            }
-            _ if self.symptoms(record).is_empty() => (
+            RecordedResults::Costly if !differs && !traps(record) => (Acceptance::Accepted, None),
+            _ if !differs && self.symptoms(record).is_empty() => (
                 Acceptance::Obsolete,
                 Some("shows no difference and no trap; remove it".to_owned()),
             ),
@@ -108,6 +163,12 @@ impl Comparison<'_> {
                 (Acceptance::Changed, Some(warning))
             }
         }
+    }
+}
+
+impl ComparisonReport {
+    pub fn has_accepted_and_new_findings(&self) -> bool {
+        self.counts.accepted > 0 && !self.unaccepted.is_empty()
     }
 }
 

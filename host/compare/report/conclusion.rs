@@ -8,33 +8,14 @@ use compute_layout::Verdict;
 use compute_sandbox::Outcome;
 
 use super::accepted::Acceptance;
+use super::gaps::{ComparisonGap, GapRefusal};
 use super::inputs::InputCounts;
 use super::{ComparisonReport, NamedDependence, ReportOptions};
 use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineSample;
-use crate::result::RunClass;
 
 /// Exit codes that a message names.
 const SHOWN_CODES_MAX: usize = 8;
-
-const UNREAD_REMEDY: &str = "a guest that takes a path needs `--arg /in/slice`";
-
-/// Something that an agreement says nothing about.
-struct ComparisonGap {
-    /// Stands beside the verdict.
-    summary: String,
-    warning: String,
-}
-
-impl ComparisonGap {
-    fn new(summary: String, remedy: &str) -> Self {
-        Self { warning: format!("{summary}; {remedy}"), summary }
-    }
-
-    fn with_example(summary: String, example: impl std::fmt::Display, remedy: &str) -> Self {
-        Self { warning: format!("{summary}, such as `{example}`; {remedy}"), summary }
-    }
-}
 
 impl Comparison<'_> {
     pub(super) fn conclude(
@@ -45,9 +26,8 @@ impl Comparison<'_> {
         options: &ReportOptions,
     ) {
         report.counts = InputCounts::of(&report.inputs);
-        let gaps = self.gaps(report, options);
-        let summary = gaps.iter().map(|gap| &*gap.summary).collect::<Vec<_>>().join(", and ");
-        report.warnings.extend(gaps.into_iter().map(|gap| gap.warning));
+        let gaps = self.gaps(report, records, options);
+        report.warnings.extend(gaps.iter().map(|gap| gap.warning.clone()));
         let failed = samples.iter().find(|it| options.engines.is_some() && it.failure.is_some());
 
         report.verdict = if let Some(verdict) = report.objection(options) {
@@ -60,81 +40,16 @@ impl Comparison<'_> {
             Verdict::Unverifiable(why)
         } else if let Some(EngineSample { side, engine, .. }) = failed {
             Verdict::Unverifiable(format!("{} has no result on {engine}", self.side_names()[*side]))
-        } else if options.requires_all && !summary.is_empty() {
-            Verdict::Unverifiable(format!("{summary}, which --require-all refuses"))
+        } else if let Some(why) = summary(&gaps, GapRefusal::Always) {
+            Verdict::Unverifiable(why)
+        } else if options.requires_all
+            && let Some(why) = summary(&gaps, GapRefusal::WithRequireAll)
+        {
+            Verdict::Unverifiable(format!("{why}, which --require-all refuses"))
         } else {
-            report.remarks = self.remarks(report, &summary, options);
+            report.remarks = self.remarks(report, &gaps, options);
             Verdict::Agree
         };
-    }
-
-    fn gaps(&self, report: &ComparisonReport, options: &ReportOptions) -> Vec<ComparisonGap> {
-        let InputCounts { inputs, answered, trapped, unread, accepted, .. } = report.counts;
-        let inputs = counted(inputs, "input");
-        let first = |class| {
-            report.inputs.iter().find(|it| it.is_equal && it.class == class && !it.is_accepted())
-        };
-        let mut gaps = Vec::new();
-        if let Some(first) = first(RunClass::Trapped).filter(|_| options.search.is_none()) {
-            let summary = format!("a guest traps on {trapped} of {inputs}");
-            gaps.push(ComparisonGap::with_example(
-                summary,
-                &first.input,
-                "`node run` shows the backtrace",
-            ));
-        }
-        if let Some(first) = first(RunClass::Unread) {
-            let summary = format!("no guest reads {unread} of {inputs}");
-            gaps.push(ComparisonGap::with_example(summary, &first.input, UNREAD_REMEDY));
-        }
-        if accepted > 0 && answered == 0 && options.search.is_none_or(|it| it.answered == 0) {
-            let summary = "the guests answer no input alike".to_owned();
-            gaps.push(ComparisonGap::new(summary, "add inputs that are no accepted findings"));
-        }
-        if let [first, ..] = &options.programs[..] {
-            let summary =
-                format!("the inputs include {}", counted(options.programs.len() as u64, "program"));
-            let remedy = "it is no guest, and has not run; compare with its results by --expected";
-            gaps.push(ComparisonGap::with_example(summary, first.display(), remedy));
-        }
-        for links in options.left_out.iter().filter(|it| it.code == LeftOutReason::DirectoryLink) {
-            let summary =
-                format!("the inputs lack {}", counted(links.paths.len() as u64, "linked folder"));
-            let remedy = "name it too, or leave it out with --exclude";
-            gaps.push(ComparisonGap::with_example(summary, &links.paths[0], remedy));
-        }
-        let unused = self.expected.as_ref().map(|it| it.unused(&self.inputs)).unwrap_or_default();
-        if let Some(first) = unused.first() {
-            let summary = format!(
-                "there is no input for {}",
-                counted(unused.len() as u64, "expected result")
-            );
-            gaps.push(ComparisonGap::with_example(
-                summary,
-                first.display(),
-                "add it, or remove the result",
-            ));
-        }
-        if let ([only], None, None) = (&report.coverage.guests[..], &self.expected, options.search)
-            && only.engines.len() == 1
-        {
-            let summary = "only one guest has run, on one engine".to_owned();
-            gaps.push(ComparisonGap::new(summary, "name another guest, or add `--engines all`"));
-        }
-        if let Some(search) = options.search {
-            for (count, start, remedy) in [
-                (search.unread, "no guest reads", UNREAD_REMEDY),
-                (
-                    search.stopped,
-                    "the search has stopped",
-                    "a costlier seed raises its limit on gas",
-                ),
-            ] {
-                let summary = format!("{start} {}", counted(count, "mutation"));
-                gaps.extend((count > 0).then(|| ComparisonGap::new(summary, remedy)));
-            }
-        }
-        gaps
     }
 
     /// Returns a message if no guest has succeeded.
@@ -167,7 +82,7 @@ impl Comparison<'_> {
     fn remarks(
         &self,
         report: &ComparisonReport,
-        gaps: &str,
+        gaps: &[ComparisonGap],
         options: &ReportOptions,
     ) -> Vec<String> {
         let mut remarks = Vec::new();
@@ -185,7 +100,7 @@ impl Comparison<'_> {
         let left_out = options.left_out.iter().filter(|group| unseen.contains(&group.code));
         for (count, noun, state) in [
             (files.filter(|it| it.is_accepted()).count() as u64, "finding", "accepted"),
-            (options.search.map_or(0, |it| it.excused), "input", "with an accepted cause"),
+            (options.search.map_or(0, |it| it.excused), "input", "as in the reviewed build"),
             (obsolete.count() as u64, "accepted file", "without a difference"),
             (left_out.map(|group| group.paths.len() as u64).sum(), "path", "left out"),
         ] {
@@ -195,11 +110,18 @@ impl Comparison<'_> {
         if !report.dependences.is_empty() {
             remarks.push("but only with the same seed and time; --strict refuses that".to_owned());
         }
-        if !gaps.is_empty() {
+        remarks.extend(summary(gaps, GapRefusal::Never).map(|gaps| format!("but {gaps}")));
+        if let Some(gaps) = summary(gaps, GapRefusal::WithRequireAll) {
             remarks.push(format!("but {gaps}; --require-all refuses that"));
         }
         remarks
     }
+}
+
+fn summary(gaps: &[ComparisonGap], refusal: GapRefusal) -> Option<String> {
+    let summaries = gaps.iter().filter(|gap| gap.refusal == refusal).map(|gap| &*gap.summary);
+    let summary = Vec::from_iter(summaries).join(", and ");
+    (!summary.is_empty()).then_some(summary)
 }
 
 impl ComparisonReport {

@@ -90,12 +90,11 @@ impl Comparison<'_> {
             RunClass::Trapped if options.search.is_some() => {
                 Verdict::Disagree(self.trap_sentence(record))
             }
-            RunClass::Trapped if options.requires_all => {
+            // With `--only`, one guest may trap where another rejects the input.
+            RunClass::Trapped if options.requires_all || self.do_all_trap(record) => {
                 Verdict::Unverifiable(self.trap_sentence(record))
             }
-            RunClass::Unread if options.requires_all => {
-                Verdict::Unverifiable("no guest reads it".to_owned())
-            }
+            RunClass::Unread => Verdict::Unverifiable("no guest reads it".to_owned()),
             _ => Verdict::Agree,
         });
         InputVerdict {
@@ -107,6 +106,11 @@ impl Comparison<'_> {
             is_equal,
             gas: record.sides.iter().flatten().filter_map(|side| side.gas).max().unwrap_or(0),
         }
+    }
+
+    fn do_all_trap(&self, record: &TrialRecord) -> bool {
+        let mut results = self.guest_sides().map(|(side, _)| record.sides[side]);
+        results.all(|result| result.is_some_and(|it| it.class == RunClass::Trapped))
     }
 
     fn objection(&self, record: &TrialRecord, names: &[String]) -> Option<Verdict> {

@@ -48,16 +48,47 @@ fn an_agreement_names_what_it_has_not_compared() {
         ("trap.wat trap.wat in", "a guest traps on 1 of 3 inputs"),
         ("idle.wat idle.wat in", "no guest reads 3 of 3 inputs"),
         ("copy.wat ./native in", "the inputs include 1 program"),
-        ("copy.wat in --engines winch", "only one guest has run"),
     ] {
-        let texts = ["warning:", "agree: but"].map(|label| format!("{label} {gap}"));
-        says(&here.run(&format!("compare {line}")), 0, &[&texts[0], &texts[1]]);
-        let ran = here.run(&format!("compare {line} --require-all --junit r.xml"));
-        says(&ran, 2, &[&format!("unverifiable: {gap}")]);
+        let texts = ["warning:", "unverifiable:"].map(|label| format!("{label} {gap}"));
+        says(&here.run(&format!("compare {line} --junit r.xml")), 2, &[&texts[0], &texts[1]]);
         assert!(std::fs::read_to_string(here.path("r.xml")).unwrap().contains("<error "));
     }
+    guest(&here, "fail", "", &on_words(&[(b"3000", FAIL)]));
+    let count = "(local.tee $n (i32.add (local.get $n) (i32.const 1)))";
+    let slow = format!("(loop (br_if 0 (i32.ne {count} (i32.const 20000000))))");
+    guest(&here, "slow", "", &on_words(&[(b"word", &slow)]));
+    for (line, gap) in [
+        ("copy.wat in", "only one guest has run"),
+        ("slow.wat in --search=500", "the search has stopped"),
+        ("fail.wat trap.wat in --only output", "a guest traps on 1 of 3 inputs"),
+    ] {
+        let line = format!("compare {line} --engines winch");
+        says(&here.run(&line), 0, &[&format!("but {gap}")]);
+        says(&here.run(&format!("{line} --require-all")), 2, &[&format!("unverifiable: {gap}")]);
+    }
+    let ran = here.run("compare idle.wat idle.wat /dev/null --require-all --engines winch");
+    says(&ran, 0, &["1 equal"]);
     let ran = here.run("compare transcode inference in /dev/null --require-all");
     says(&ran, 0, &["guests transcode, inference"]);
+}
+
+#[test]
+fn a_file_like_a_program_is_no_input_in_place_of_a_guest() {
+    let here = workplace();
+    let compare = |line: &str| here.run(&format!("compare {line} --engines winch"));
+    here.file("second", ";; a guest\n(module)");
+    let names = ["new.wat.orig", "new.wat.txt", "new.wasm.gz", "new.wat~", "new.cjs", "old.sh"];
+    for name in names {
+        here.file(name, "text");
+    }
+    for name in names.into_iter().chain(["./second"]) {
+        let texts = ["unverifiable: the inputs include 1 program", name];
+        says(&compare(&format!("copy.wat {name} in/a.txt")), 2, &texts);
+    }
+    says(&compare("--guest copy.wat new.cjs in"), 0, &["`new.cjs` is an input"]);
+    says(&compare("--guest copy.wat --guest copy.wat new.cjs in"), 0, &["4 equal"]);
+    here.file("other.sh", "text");
+    says(&compare("copy.wat copy.wat old.sh other.sh"), 0, &["2 equal"]);
 }
 
 #[test]
@@ -82,9 +113,11 @@ fn numbers_can_have_a_tolerance() {
     guest(&here, "old", "mean 0.33333", &format!("{COPY} {SAY} {SAVE}"));
     guest(&here, "new", "mean 3.333e-1", &format!("{COPY} {SAY} {SAVE}"));
     assert_eq!(here.run("run old.wat in --out want").code, 0);
-    for line in
-        ["old.wat new.wat in", "new.wat in --expected want", "old.wat new.wat in --search=50"]
-    {
+    for line in [
+        "old.wat new.wat in",
+        "new.wat in --expected want --only output",
+        "old.wat new.wat in --search=50",
+    ] {
         let within = |it: &str| here.run(&format!("compare {line} --tolerance {it}"));
         says(&within("1e-5"), 1, &["--tolerance 1e-4,0 accepts that"]);
         says(&within("0.0001"), 0, &["within --tolerance 1e-4"]);
@@ -106,6 +139,9 @@ fn a_suggested_tolerance_keeps_small_numbers_apart() {
     says(&compare("0.0004", "0.0009", "--tolerance 1e-3,0"), 1, &[]);
     says(&compare("1e-05", "0.00001", ""), 1, &["notation", "--tolerance 0 accepts"]);
     says(&compare("1e-05", "0.00001", "--tolerance 0"), 0, &[]);
+    let (id, rounded) = ("634866135153775564", "6.348661351537756e+17");
+    says(&compare(id, rounded, "--tolerance 0"), 1, &["differ; --tolerance 1e-15,0 accepts"]);
+    says(&compare(id, rounded, "--tolerance 1e-15,0"), 0, &[]);
 }
 
 #[test]
@@ -143,10 +179,9 @@ fn left_out_inputs_stand_beside_the_verdict() {
     std::os::unix::fs::symlink("../more", here.path("in/link")).unwrap();
     let compare =
         |it: &str| here.run(&format!("compare copy.wat copy.wat --engines winch in {it}"));
-    says(&compare("--junit r.xml"), 0, &["agree: but the inputs lack 1 linked folder"]);
+    says(&compare("--junit r.xml"), 2, &["unverifiable: the inputs lack 1 linked folder"]);
     let junit = std::fs::read_to_string(here.path("r.xml")).unwrap();
     assert!(junit.contains("skipped=\"1\"") && junit.contains("in/link"), "{junit}");
-    says(&compare("--require-all"), 2, &["in/link"]);
     says(&compare("more --require-all"), 0, &["4 equal"]);
     says(&compare("--exclude link --require-all"), 0, &["3 equal"]);
     assert_eq!(here.run("run copy.wat in --out out").code, 0);
@@ -155,7 +190,9 @@ fn left_out_inputs_stand_beside_the_verdict() {
     says(&here.run(&format!("{verify} --exclude link")), 0, &[]);
 
     here.file("in/one.slice", "1");
-    says(&compare("--exclude link --require-all"), 0, &["agree: 3 paths left out"]);
+    here.file("in/one.slice.output", "1");
+    says(&compare("--exclude link"), 2, &["unverifiable: the inputs lack 3 files beside"]);
+    says(&compare("--exclude link --exclude *.txt"), 0, &["agree: 1 path left out"]);
     let groups = &report(&here, "copy.wat copy.wat in --engines winch")["left_out"];
     assert_eq!(
         (&groups[0]["code"], &groups[1]["paths"]),

@@ -1,6 +1,6 @@
 //! `compare --expected`.
 
-use super::{COPY, FAIL, SAVE, SAY, guest, if_long, says, workplace};
+use super::{COPY, FAIL, READ, SAVE, SAY, guest, if_long, says, workplace};
 
 #[test]
 fn the_results_of_run_stand_in_for_a_guest() {
@@ -39,8 +39,11 @@ fn plain_files_are_found_by_name_and_never_the_input() {
     says(&here.run("compare copy.wat in --expected want --gas-increase-max 1%"), 2, &["proofs"]);
     guest(&here, "new", "", &format!("{COPY} {SAVE}"));
     says(&here.run("compare copy.wat new.wat in --expected want"), 1, &["/out/report.txt"]);
+    let writing = |it: &str| here.run(&format!("compare new.wat in --expected want {it}"));
+    says(&writing(""), 2, &["unverifiable: the expected results lack written files for 3"]);
+    says(&writing("--only outcome,exit-code,output,hash"), 0, &[]);
     here.file("want/gone.out", "");
-    let ran = here.run("compare copy.wat in --expected want --require-all");
+    let ran = here.run("compare copy.wat in --expected want");
     says(&ran, 2, &["no input for 1 expected result, such as `want/gone.out`"]);
     here.file("want/b.err", "");
     says(&here.run("compare copy.wat in --expected want"), 2, &["both `want/b.err` and"]);
@@ -50,8 +53,8 @@ fn plain_files_are_found_by_name_and_never_the_input() {
 #[test]
 fn an_expected_tree_is_compared_file_by_file() {
     let here = workplace();
-    guest(&here, "old", "total 10", &format!("{SAY} {SAVE}"));
-    guest(&here, "new", "total 99", SAVE);
+    guest(&here, "old", "total 10", &format!("{READ} {SAY} {SAVE}"));
+    guest(&here, "new", "total 99", &format!("{READ} {SAVE}"));
     assert_eq!(here.run("run old.wat in --output-from tree --out want").code, 0);
     let compare =
         |line: &str| here.run(&format!("compare {line} --expected want --output-from tree"));
@@ -61,7 +64,7 @@ fn an_expected_tree_is_compared_file_by_file() {
     says(&compare("new.wat in"), 1, &["`/out/report.txt` differs at line 1, column 7: -total 10"]);
     says(&here.run("compare old.wat in --expected want"), 2, &["had `--output-from tree`"]);
     here.file("want/a.txt.output/report.txt", "total 99\n");
-    says(&compare("new.wat in/a.txt"), 0, &["not the output of the proof"]);
+    says(&compare("new.wat in/a.txt"), 2, &["1 equal", "not the output of the proof"]);
     says(&compare("old.wat in"), 1, &["want (for 2 inputs", "(+0.0%)"]);
 }
 

@@ -104,7 +104,7 @@ fn one_guest_is_searched_for_traps_and_costly_inputs() {
         says(&here.run(&format!("{line} {option}")), 0, &["agree: no difference in "]);
     }
     guest(&here, "idle", "usage", SAY);
-    says(&here.run("compare idle.wat /dev/null --search=50 --require-all"), 2, &["no guest reads"]);
+    says(&here.run("compare idle.wat /dev/null --search=50"), 2, &["no guest reads"]);
     // A loop that ends does not hide one that does not.
     guest(&here, "both", "", &on_words(&[(b"s\0\0\0", &slow), (b"spin", ENDLESS)]));
     says(
