@@ -137,10 +137,6 @@ impl Message {
     pub fn new(text: &str) -> Self {
         Self(printable(text, Receipt::ERROR_BYTES_MAX))
     }
-
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
 }
 
 impl fmt::Display for Message {
@@ -182,7 +178,7 @@ mod tests {
             ("it's \"fine\": ä, 大", "it's \"fine\": ä, 大"),
             ("a\nb\u{1b}[2J\u{202e}\0\\n", r"a\nb\u{1b}[2J\u{202e}\0\\n"),
         ] {
-            assert_eq!(Message::new(text).as_str(), expected);
+            assert_eq!(Message::new(text).0, expected);
         }
         for filler in ["x", "ä", "大", "\u{1b}", "x\u{1b}"] {
             for length in 0..600 {
@@ -190,12 +186,12 @@ mod tests {
                 let message = Message::new(&text);
                 let whole: String = text.chars().flat_map(char::escape_debug).collect();
                 if whole.len() <= Receipt::ERROR_BYTES_MAX {
-                    assert_eq!(message.as_str(), whole);
+                    assert_eq!(message.0, whole);
                 } else {
-                    let start = message.as_str().strip_suffix('…').expect("an ellipsis");
+                    let start = message.0.strip_suffix('…').expect("an ellipsis");
                     assert!(whole.starts_with(start), "{message}");
                     assert!(
-                        (500..=Receipt::ERROR_BYTES_MAX).contains(&message.as_str().len()),
+                        (500..=Receipt::ERROR_BYTES_MAX).contains(&message.0.len()),
                         "{message}"
                     );
                 }

@@ -294,11 +294,6 @@ impl Courier {
         Ok(self.http.get_or_init(|| Arc::new(forwarder)).clone())
     }
 
-    /// Returns a receiver that is notified when there may be new work to flush.
-    pub fn new_work(&self) -> watch::Receiver<()> {
-        self.new_work.subscribe()
-    }
-
     pub fn now_ms(&self) -> u64 {
         (self.clock)()
     }

@@ -199,11 +199,6 @@ impl CourierStore {
         &self.partial
     }
 
-    /// Returns the error if the store has failed and accepts no writes.
-    pub fn check_open(&self) -> Result<(), StorageError> {
-        self.database.check()
-    }
-
     pub fn health(&self) -> StoreHealth {
         self.database.health()
     }

@@ -9,7 +9,6 @@ use std::sync::LazyLock;
 use compute_base::digest::Digest;
 pub use compute_built_in::VERIFIER_GZIP as CHECKER;
 use compute_layout::pack::STATIC_TITLE;
-use compute_proof::Job;
 use data_encoding::BASE64;
 use flate2::Compression;
 use flate2::write::GzEncoder;
@@ -191,15 +190,6 @@ pub fn static_page(title: &str, body: &Markup) -> String {
 }
 
 impl Packed<'_> {
-    /// Returns whether an asset of the job is not among the files.
-    pub fn lacks_assets(&self, job: &Job) -> bool {
-        let digests: Vec<Digest> = match job.assets.is_empty() {
-            true => Vec::new(),
-            false => self.files.iter().map(|file| Digest::of(&file.bytes)).collect(),
-        };
-        job.assets.iter().any(|asset| !digests.contains(asset))
-    }
-
     /// Returns a page with these files. Untrusted names and arguments are in attributes, and files
     /// are in base64, so that neither can become a part of the document.
     pub fn page(&self) -> String {

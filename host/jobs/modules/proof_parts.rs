@@ -100,11 +100,6 @@ impl ProofParts {
         texts_in(spec, job).filter_map(keep).collect()
     }
 
-    /// Does the same without the stored proofs, and so evicts nothing.
-    pub fn keep(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {
-        self.keep_pinned(tenant, spec, job, || Err(io::ErrorKind::Unsupported.into()));
-    }
-
     /// Makes the texts of the owner's job the newest when its guest has ended. Pins do not reach
     /// other commands, whose sweeps may have evicted the texts during a long run.
     pub fn renew(&self, tenant: &Tenant, spec: &JobSpec, job: &Job) {

@@ -121,11 +121,6 @@ impl TaskStore {
         Ok(OpenedTasks { store: Arc::new(store), waiting })
     }
 
-    /// Returns the error if the store has failed and accepts no writes.
-    pub fn check(&self) -> Result<(), StorageError> {
-        self.database.check()
-    }
-
     pub fn health(&self) -> StoreHealth {
         self.database.health()
     }

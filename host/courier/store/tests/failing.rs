@@ -13,7 +13,7 @@ fn a_store_continues_after_a_disk_failure() {
     let submit = |sender: u64| store.submit(staged(&store, &sender.to_le_bytes()), &new(sender));
     let failing = |change: &dyn Fn() -> bool| {
         store.database.break_sync();
-        assert!(!change() && store.check_open().is_err());
+        assert!(!change() && store.database.check().is_err());
         assert!(!change(), "a failed store accepts no change");
         assert!(store.reopen().unwrap() && !store.reopen().unwrap());
         store.check_records(|| false).unwrap();

@@ -41,7 +41,7 @@ fn a_refusal_has_a_reason_a_pause_and_signed_bytes() {
         assert_eq!((code.as_deref(), signed.as_deref()), (Some("quota_full"), Some(&b"byes!"[..])));
         let line = head.split("\r\n").next().unwrap();
         let end = format!("responds with {line} (quota_full): not today");
-        assert!(status == 413 || status == 422 || message.as_str().ends_with(&end), "{message}");
+        assert!(status == 413 || status == 422 || message.to_string().ends_with(&end), "{message}");
     }
 }
 

@@ -38,9 +38,9 @@ fn a_reopened_store_has_exactly_the_reported_tasks() {
     store.database.break_sync();
     assert!(store.accept(&task(3), &with_args(0), BlobWriter::default()).is_err());
     assert!(store.finish(&task(1).id, &done("a"), None).is_err(), "until it is mended");
-    assert!(store.check().is_err());
+    assert!(store.database.check().is_err());
 
-    assert!(store.reopen().unwrap() && store.check().is_ok() && !store.reopen().unwrap());
+    assert!(store.reopen().unwrap() && store.database.check().is_ok() && !store.reopen().unwrap());
     assert_eq!(store.task(&task(3).id).unwrap(), None);
     assert_eq!(store.finish(&task(1).id, &done("a"), None).unwrap(), done("a"));
     store.accept(&task(4), &with_args(0), half).unwrap();
