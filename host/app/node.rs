@@ -203,8 +203,11 @@ impl LockedDataDir {
         notify: fn(OpenNotice),
     ) -> Result<ProofStore, NodeError> {
         let path = self.directory.state().join("proofs");
-        let on_moved = move |(to, finding)| notify(OpenNotice::StoreMovedAside { to, finding });
-        let proofs = ProofStore::for_command(&path, config.store.proofs_max, on_moved)?;
+        let opened = ProofStore::open(&path, config.store.proofs_max)?;
+        if let Some((to, finding)) = opened.moved_aside {
+            notify(OpenNotice::StoreMovedAside { to, finding });
+        }
+        let proofs = opened.store;
         let newest = proofs.newest(&Tenant::OWNER, u64::MAX).filter_map(Result::ok);
         let proved =
             newest.flat_map(|(_, proof)| [proof.output().blake3, Digest::of(&proof.to_bytes())]);

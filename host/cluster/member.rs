@@ -37,7 +37,7 @@ use crate::job::{
 use crate::limits::Limits;
 use crate::modules::{ContentFiles, ModulesError};
 use crate::proof::{BATCH_MAX, profile};
-use crate::runner::{RunError, RunProgress, WorkloadRunner};
+use crate::runner::{RunError, RunProgress, WantedParts, WorkloadRunner};
 use crate::sandbox::mapped::read_whole;
 use crate::sandbox::{EncodedWorld, SandboxError};
 
@@ -383,7 +383,7 @@ impl Member {
         };
         let progress = RunProgress::default();
         let reply = tokio::select! {
-            reply = self.runner.output_of(request, None, &progress) => reply,
+            reply = self.runner.run_for(request, &WantedParts::OUTPUT, None, &progress) => reply,
             Some(()) = exceeded(&progress, slice.gas_allowed) => {
                 return Ended::Not(SliceEnd::Unpaid);
             }

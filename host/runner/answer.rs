@@ -10,9 +10,7 @@ use compute_base::storage::StorageError;
 use compute_jobs::job::{JobError, Placement, Policy, SliceError, SliceId};
 use compute_jobs::modules::ModulesError;
 use compute_market::PaymentError;
-use compute_proof::{
-    Agreement, Claim, Contradiction, DecodeError, Job, Observed, SliceProof, UnsignedProof,
-};
+use compute_proof::{Agreement, Claim, Contradiction, Job, Observed, SliceProof, UnsignedProof};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Execution, Outcome, SandboxError, SeedAndTime, remark_on};
 
@@ -143,16 +141,6 @@ impl RunResult {
     /// Returns why the guest failed.
     pub fn reason(&self) -> String {
         reason_of(self.outcome, &self.log)
-    }
-
-    /// Decodes a result that another process of this node's owner sent: the proof in its stored
-    /// form, the output and the log.
-    pub fn from_wire(
-        proof: &[u8],
-        output: Option<Vec<u8>>,
-        log: Vec<u8>,
-    ) -> Result<Self, DecodeError> {
-        Ok(Self::of(SliceProof::from_stored_bytes(proof)?, output, log))
     }
 
     /// Creates a result from its parts, which must fit together.

@@ -222,7 +222,8 @@ fn run_step(
         RunPlace::Here | RunPlace::Count => {
             let listener = active.progress().listener().filter(|_| place == RunPlace::Here);
             let link = CallerLink { control, listener };
-            let result = reply.core.execute(&request, link, id, opened, job);
+            let execute = || reply.core.execute(&request, link, id, opened, job);
+            let result = request.options.priority.during(execute);
             if let Err(RunError::Sandbox(
                 SandboxError::Deadline { log } | SandboxError::Cancelled { log },
             )) = &result

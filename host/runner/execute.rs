@@ -121,18 +121,6 @@ impl RunnerCore {
         opened: OpenedSlice,
         job: Job,
     ) -> Result<UnsignedResult, RunError> {
-        let execute = || self.execute_now(request, link, id, opened, job);
-        request.options.priority.during(execute)
-    }
-
-    fn execute_now(
-        &self,
-        request: &RunRequest,
-        link: CallerLink,
-        id: SliceId,
-        opened: OpenedSlice,
-        job: Job,
-    ) -> Result<UnsignedResult, RunError> {
         let RunRequest { job: spec, slice: source, options } = request;
         let (OpenedSlice { mut slice, opening }, CallerLink { control, listener }) = (opened, link);
         let prompt = if source.is_confidential() { None } else { self.prompt(&job, &mut slice) };

@@ -231,13 +231,13 @@ impl WorkloadRunner {
     /// caller waits for it. A caller that left earlier is not observed. Only the first registered
     /// observer counts.
     pub fn observe(&self, observer: impl Fn(&Observation<'_>) + Send + Sync + 'static) {
-        self.0.counts.observe(observer);
+        let _ = self.0.counts.observer.set(Box::new(observer));
     }
 
     /// Registers `observer` for the usage of each request, including requests whose caller has
     /// left. Only the first registered observer counts.
     pub fn observe_usage(&self, observer: impl Fn(&RequestUsage<'_>) + Send + Sync + 'static) {
-        self.0.counts.observe_usage(observer);
+        let _ = self.0.counts.usage_observer.set(Box::new(observer));
     }
 
     /// Returns the bytes of slices hashed since the start, for progress bars.

@@ -46,8 +46,8 @@ pub struct AnswerCounts {
     runs: AtomicU64,
     from_memory: AtomicU64,
     from_store: AtomicU64,
-    observer: OnceLock<RunObserver>,
-    usage_observer: OnceLock<UsageObserver>,
+    pub observer: OnceLock<RunObserver>,
+    pub usage_observer: OnceLock<UsageObserver>,
 }
 
 /// Guard that reports the usage of a request when it is dropped.
@@ -83,15 +83,6 @@ impl AnswerCounts {
             from_memory: count(&self.from_memory),
             from_store: count(&self.from_store),
         }
-    }
-
-    pub fn observe(&self, observer: impl Fn(&Observation<'_>) + Send + Sync + 'static) {
-        // Ignored: the first observer stays.
-        let _ = self.observer.set(Box::new(observer));
-    }
-
-    pub fn observe_usage(&self, observer: impl Fn(&RequestUsage<'_>) + Send + Sync + 'static) {
-        let _ = self.usage_observer.set(Box::new(observer));
     }
 
     pub fn report(&self, observation: &Observation<'_>) {

@@ -52,31 +52,11 @@ impl WorkloadRunner {
     /// Runs like [`WorkloadRunner::run`], and includes the guest's output. If only the proof is
     /// known, the guest runs again.
     pub async fn run_for_output(&self, request: RunRequest) -> Result<RunAnswer, RunError> {
-        self.run_for_other_output(request, None).await
-    }
-
-    /// Runs like [`WorkloadRunner::run_for_output`]. The output may be missing if its digest is
-    /// `known`.
-    pub async fn run_for_other_output(
-        &self,
-        request: RunRequest,
-        known: Option<Digest>,
-    ) -> Result<RunAnswer, RunError> {
-        self.output_of(request, known, &RunProgress::default()).await
-    }
-
-    /// Runs like [`WorkloadRunner::run_for_other_output`], and reports to `progress`.
-    pub async fn output_of(
-        &self,
-        request: RunRequest,
-        known: Option<Digest>,
-        progress: &RunProgress,
-    ) -> Result<RunAnswer, RunError> {
-        self.run_for(request, &WantedParts::OUTPUT, known, progress).await
+        self.run_for(request, &WantedParts::OUTPUT, None, &RunProgress::default()).await
     }
 
     /// Runs a slice, and completes a known result. The caller has the output `known` already.
-    pub(crate) async fn run_for(
+    pub async fn run_for(
         &self,
         request: RunRequest,
         wanted: &WantedParts,

@@ -92,19 +92,6 @@ impl ProofStore {
         Ok(OpenedProofs { store, moved_aside })
     }
 
-    /// Opens the store as [`ProofStore::open`] does. `on_moved` is called if it was unusable.
-    pub fn for_command(
-        path: &Path,
-        proofs_max: u64,
-        on_moved: impl Fn(MovedAside) + Send + Sync + 'static,
-    ) -> Result<Self, StorageError> {
-        let OpenedProofs { store, moved_aside } = Self::open(path, proofs_max)?;
-        if let Some(moved_aside) = moved_aside {
-            on_moved(moved_aside);
-        }
-        Ok(store)
-    }
-
     /// Takes over the proofs that an earlier release has kept beside the database, and removes that
     /// release's list of names.
     fn import_recent(&self) -> Result<(), StorageError> {

@@ -11,7 +11,7 @@ use compute_sandbox::{OutputListener, OutputSource};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-use super::{RunAnswer, RunError, RunProgress, WorkloadRunner};
+use super::{RunAnswer, RunError, RunProgress, WantedParts, WorkloadRunner};
 
 /// Most bytes that wait for a caller. A caller that falls behind gets the rest with the result.
 const WAITING_BYTES_MAX: usize = 256 << 10;
@@ -129,7 +129,8 @@ impl WorkloadRunner {
         let listener: OutputListener = Arc::new(move |part: &[u8]| streamed.add(part));
         let progress = RunProgress::with_listener(listener);
         let watched = progress.clone();
-        let run = async move { runner.output_of(request, None, &watched).await };
+        let run =
+            async move { runner.run_for(request, &WantedParts::OUTPUT, None, &watched).await };
         // The body of a response is polled outside of its request.
         StreamingRun { run: Some(Box::pin(within(Order::current(), run))), output, progress }
     }

@@ -21,7 +21,9 @@ use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_interface::problem::HttpProblem;
 use compute_jobs::job::{Asset, JobSpec, Reuse, RunOptions, RunRequest, RunSettings, Slice};
-use compute_runner::{JobBacklog, RunAnswer, RunError, RunResult, WorkloadRunner};
+use compute_runner::{
+    JobBacklog, RunAnswer, RunError, RunProgress, RunResult, WantedParts, WorkloadRunner,
+};
 use compute_sandbox::JobInput;
 
 /// Name of the body of a request in messages.
@@ -196,7 +198,9 @@ impl OrderSteps<'_> {
             options.reuse = Reuse::Allowed;
         }
         let request = RunRequest { job, slice, options };
-        let answer = self.place.runner.run_for_other_output(request, known).await?;
+        let progress = RunProgress::default();
+        let answer =
+            self.place.runner.run_for(request, &WantedParts::OUTPUT, known, &progress).await?;
         if !answer.result.outcome.is_done() {
             let step = step.to_owned();
             anyhow::bail!(SplitError::Guest { step, lines: String::new(), result: answer.result });

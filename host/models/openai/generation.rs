@@ -31,7 +31,7 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::KnownParameters;
 use compute_jobs::job::{LimitsChoice, Slice, SliceId, Tenant};
 use compute_proof::Blob;
-use compute_runner::RunProgress;
+use compute_runner::{RunProgress, WantedParts};
 
 /// Starts of the workload's messages for more tokens than the context or the memory limit allows.
 const CONTEXT_IS_FULL: [&str; 2] = ["the prompt has ", "the KV cache of "];
@@ -117,7 +117,8 @@ impl TextJob {
             return StreamedResponse { model, run, format, explain, _shares }.respond(&id).await;
         }
         let progress = RunProgress::default();
-        let ran = service.slices.runner.output_of(request, None, &progress).await;
+        let ran =
+            service.slices.runner.run_for(request, &WantedParts::OUTPUT, None, &progress).await;
         let answer = model.succeeded(ran).map_err(explain)?;
         let output = answer.result.output.as_deref().unwrap_or_default();
         let output: GeneratedOutput = serde_json::from_slice(output)

@@ -2,6 +2,7 @@
 
 use compute_base::binary::Binary;
 use compute_interface::event_stream::RawBytes;
+use compute_proof::SliceProof;
 use tokio::sync::mpsc::{self, error::SendError};
 
 use super::{BatchEvent, BatchPart, SliceReport};
@@ -43,8 +44,9 @@ impl EventReader {
             }
             BatchEvent::Ran { proof, source, log, has_output, certificate } => {
                 let output = std::mem::take(&mut self.output);
-                let result = RunResult::from_wire(&proof.0, has_output.then_some(output), log.0);
-                let result = result.map_err(|error| error.to_string())?.into();
+                let proof =
+                    SliceProof::from_stored_bytes(&proof.0).map_err(|error| error.to_string())?;
+                let result = RunResult::of(proof, has_output.then_some(output), log.0).into();
                 let result = Ok(RunAnswer { result, source });
                 let certificate = certificate.map(|certificate| certificate.0);
                 let timeout_log = String::new();

@@ -44,7 +44,9 @@ pub fn proof(id: &SliceId, input: &[u8]) -> SliceProof {
 }
 
 fn open(path: &Path, proofs_max: u64) -> ProofStore {
-    ProofStore::for_command(path, proofs_max, |moved| panic!("{moved:?}")).unwrap()
+    let opened = ProofStore::open(path, proofs_max).unwrap();
+    assert_eq!(opened.moved_aside, None);
+    opened.store
 }
 
 fn count_keys(store: &ProofStore, prefix: u8) -> usize {
