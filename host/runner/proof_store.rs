@@ -33,30 +33,14 @@ use self::keys::{
 use self::logs::{LOGS_BYTES_MAX, StoredLog};
 pub use self::note::{RunMark, RunNote};
 use self::recent::RecentProofs;
-pub(super) use self::record::{NewRecord, ProofRecord};
+pub use self::record::NewProof;
+pub(super) use self::record::ProofRecord;
 use self::table::ProofTable;
 use self::usage::PROOFS;
 use super::earnings::Earnings;
 
 /// Most proofs that one batch inserts.
 const BATCH_PROOFS_MAX: usize = 256;
-
-/// A proof to store, with all that belongs to it.
-#[derive(Clone, Copy)]
-pub struct NewProof<'a> {
-    pub tenant: &'a Tenant,
-    pub proof: &'a SliceProof,
-    /// Proofs of several owners, which make the claim of `proof`.
-    pub agreement: Option<&'a Agreement>,
-    /// Log of the run, whose end is stored.
-    pub log: &'a [u8],
-}
-
-impl<'a> From<(&'a Tenant, &'a SliceProof)> for NewProof<'a> {
-    fn from((tenant, proof): (&'a Tenant, &'a SliceProof)) -> Self {
-        Self { tenant, proof, agreement: None, log: &[] }
-    }
-}
 
 /// Proofs with their sequence numbers. Each is read when it is asked for.
 pub trait NumberedProofs: Iterator<Item = Result<(u64, SliceProof), StorageError>> {}
@@ -331,18 +315,18 @@ impl ProofStore {
     ) -> Result<(), StorageError> {
         proofs.chunks(BATCH_PROOFS_MAX).try_for_each(|batch| {
             self.write(|records| {
-                batch.iter().try_for_each(|new| table::insert(records, &NewRecord::from(*new)))
+                batch.iter().try_for_each(|new| table::insert(records, &(*new).into()))
             })
         })
     }
 
     /// Stores the results of runs in one batch. Returns for each whether it is stored: another
     /// process may have given its id to another job while it ran.
-    pub(super) fn insert_results(&self, new: &[NewRecord<'_>]) -> Result<Vec<bool>, StorageError> {
+    pub(super) fn insert_results(&self, new: &[NewProof<'_>]) -> Result<Vec<bool>, StorageError> {
         self.write(|records| {
             let mut are_stored = Vec::new();
             for record in new {
-                let NewProof { tenant, proof, .. } = record.new;
+                let NewProof { tenant, proof, .. } = *record;
                 let stored = table::record(records, &name(tenant, proof.slice_id()))?;
                 let is_free = stored.is_none_or(|(_, stored)| stored.yields_to(proof.job()));
                 if is_free {

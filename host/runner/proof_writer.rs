@@ -19,7 +19,6 @@ use super::billing::Billing;
 use super::earnings;
 use super::members::evidence::RecordedResult;
 use super::members::signed_proofs::without_signature;
-use super::proof_store::NewRecord;
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
 
@@ -269,17 +268,15 @@ fn finish(finished: Vec<FinishedRun>) {
         }
         signed.push(Arc::new(result));
     }
-    let new: Vec<NewRecord<'_>> = replies
+    let new: Vec<NewProof<'_>> = replies
         .iter()
         .zip(&signed)
         .filter(|((_, is_stored), _)| !is_stored)
-        .map(|((reply, _), result)| NewRecord {
-            new: NewProof {
-                tenant: &reply.leader.key().0,
-                proof: &result.proof,
-                agreement: result.agreement.as_ref(),
-                log: &result.log,
-            },
+        .map(|((reply, _), result)| NewProof {
+            tenant: &reply.leader.key().0,
+            proof: &result.proof,
+            agreement: result.agreement.as_ref(),
+            log: &result.log,
             member_proof: result.member_proof.as_deref(),
             file_name: reply.names.file.as_deref(),
             module_name: reply.names.module.as_deref(),

@@ -11,8 +11,8 @@ use compute_base::storage::{LogRecord, RecordIter, RecordLog, StorageError};
 use compute_jobs::job::Tenant;
 use compute_proof::SliceProof;
 
+use super::NewProof;
 use super::keys::{tenant_of, token_in};
-use super::{NewProof, NewRecord};
 
 const RECORD_BYTES_MAX: usize = 64 << 10;
 
@@ -74,10 +74,11 @@ impl RecentProofs {
     }
 
     /// Returns the whole proofs, the oldest first.
-    pub fn records(&self) -> impl Iterator<Item = NewRecord<'_>> {
-        self.proofs.iter().map(|RecentProof { tenant, proof, log, file_name, .. }| NewRecord {
+    pub fn records(&self) -> impl Iterator<Item = NewProof<'_>> {
+        self.proofs.iter().map(|RecentProof { tenant, proof, log, file_name, .. }| NewProof {
             file_name: file_name.as_deref(),
-            ..NewProof { tenant, proof, log, agreement: None }.into()
+            log,
+            ..(tenant, proof).into()
         })
     }
 }

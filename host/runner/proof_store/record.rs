@@ -4,16 +4,20 @@
 //! the node's proof come before theirs. Releases up to 0.4.0 stored only theirs.
 
 use compute_base::digest::Digest;
-use compute_jobs::job::OwnerName;
+use compute_jobs::job::{OwnerName, Tenant};
 use compute_proof::{Agreement, Job, SliceProof};
-
-use super::NewProof;
 
 const MAGIC: &[u8; 8] = b"SLCNODE1";
 
+/// A proof to store, with all that belongs to it.
 #[derive(Clone, Copy)]
-pub struct NewRecord<'a> {
-    pub new: NewProof<'a>,
+pub struct NewProof<'a> {
+    pub tenant: &'a Tenant,
+    pub proof: &'a SliceProof,
+    /// Proofs of several owners, which make the claim of `proof`.
+    pub agreement: Option<&'a Agreement>,
+    /// Log of the run, whose end is stored.
+    pub log: &'a [u8],
     pub member_proof: Option<&'a SliceProof>,
     pub file_name: Option<&'a str>,
     pub module_name: Option<&'a str>,
@@ -22,10 +26,13 @@ pub struct NewRecord<'a> {
     pub replay_key: Option<Digest>,
 }
 
-impl<'a, P: Into<NewProof<'a>>> From<P> for NewRecord<'a> {
-    fn from(new: P) -> Self {
+impl<'a> From<(&'a Tenant, &'a SliceProof)> for NewProof<'a> {
+    fn from((tenant, proof): (&'a Tenant, &'a SliceProof)) -> Self {
         Self {
-            new: new.into(),
+            tenant,
+            proof,
+            agreement: None,
+            log: &[],
             member_proof: None,
             file_name: None,
             module_name: None,
@@ -36,10 +43,10 @@ impl<'a, P: Into<NewProof<'a>>> From<P> for NewRecord<'a> {
     }
 }
 
-impl NewRecord<'_> {
-    pub fn write(&self, to: &mut Vec<u8>) {
-        let proof = self.new.proof.to_bytes();
-        let agreement = self.new.agreement.map(Agreement::to_bytes);
+impl NewProof<'_> {
+    pub(super) fn write(&self, to: &mut Vec<u8>) {
+        let proof = self.proof.to_bytes();
+        let agreement = self.agreement.map(Agreement::to_bytes);
         let of_members = agreement.or_else(|| self.member_proof.map(SliceProof::to_bytes));
         if of_members.is_some() {
             to.extend(MAGIC);

@@ -11,7 +11,7 @@ use super::keys::{
 };
 use super::logs::stored_part;
 use super::usage::{LOGS, PROOFS};
-use super::{NewProof, NewRecord, ProofRecord, RunNote};
+use super::{NewProof, ProofRecord, RunNote};
 
 pub struct ProofTable;
 
@@ -91,8 +91,8 @@ pub fn note(tree: &RecordTree, name: &[u8]) -> io::Result<RunNote> {
 }
 
 /// Inserts a proof as the newest, in the place of any proof with its name.
-pub fn insert(records: &mut ProofChanges, record: &NewRecord<'_>) -> io::Result<()> {
-    let NewProof { tenant, proof, log, .. } = record.new;
+pub fn insert(records: &mut ProofChanges, record: &NewProof<'_>) -> io::Result<()> {
+    let NewProof { tenant, proof, log, author, is_audited, module_name, .. } = *record;
     let name = name(tenant, proof.slice_id());
     let newest = records.page(&[NAME]..&[NAME + 1], KeyOrder::Descending, 1)?;
     let sequence = newest.first().map_or(0, |(key, _)| last_number(key) + 1);
@@ -105,7 +105,6 @@ pub fn insert(records: &mut ProofChanges, record: &NewRecord<'_>) -> io::Result<
     if let Some(file_name) = record.file_name {
         records.insert(&numbered_key(FILE_NAME, sequence), file_name.as_bytes())?;
     }
-    let NewRecord { author, is_audited, module_name, .. } = *record;
     if author.is_some() || module_name.is_some() {
         let author = author.cloned();
         let module = module_name.map(str::to_owned);

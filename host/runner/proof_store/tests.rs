@@ -63,7 +63,7 @@ fn the_first_of_two_processes_keeps_an_id() {
     let directory = tempfile::tempdir().unwrap();
     let stores = [(); 2].map(|()| open(&directory.path().join("proofs"), 10));
     let [first, other] = [b"a", b"b"].map(|input| proof(&"id".parse().unwrap(), input));
-    let new = [&first, &other].map(|proof| NewRecord::from((&Tenant::OWNER, proof)));
+    let new = [&first, &other].map(|proof| NewProof::from((&Tenant::OWNER, proof)));
     assert_eq!(stores[0].insert_results(&new[..1]).unwrap(), [true]);
     assert_eq!(stores[1].insert_results(&new).unwrap(), [true, false]);
     assert_eq!(newest(&stores[0], &Tenant::OWNER, 9), [first]);
