@@ -182,11 +182,6 @@ impl<R: Wanted + Clone> FleetState<R> {
         }
     }
 
-    /// Returns whether a member accepts work.
-    pub fn has_members(&self) -> bool {
-        self.members.values().any(|member| self.accepts(member))
-    }
-
     /// Returns whether a member gets work at all.
     const fn accepts(&self, member: &FleetMember) -> bool {
         !member.heartbeat.is_leaving && member.heartbeat.price <= self.price_max

@@ -36,15 +36,8 @@ pub struct RunContents {
 
 impl From<ClusterRun> for RunContents {
     fn from(run: ClusterRun) -> Self {
-        let ClusterRun { request, id, job, slice } = run;
-        Self {
-            request,
-            id,
-            job_digest: job.digest(),
-            job,
-            gas_allowed: None,
-            slice: Mutex::new(slice),
-        }
+        let ClusterRun { request, id, job, slice, gas_allowed } = run;
+        Self { request, id, job_digest: job.digest(), job, gas_allowed, slice: Mutex::new(slice) }
     }
 }
 

@@ -76,7 +76,7 @@ impl WorkloadRunner {
             });
             let queued = queued.map_err(|_| RunError::Busy)?;
             let moved = async {
-                cluster?.cores()?.wait_for(|_| can_leave()).await.ok()?;
+                cluster?.cores().wait_for(|_| can_leave()).await.ok()?;
                 (!claim.swap(true, Ordering::Relaxed)).then_some(())
             };
             let step = tokio::select! {
@@ -237,7 +237,8 @@ fn run_step(
             drop(active);
             let is_withdrawn =
                 bill.map_or(Ok(false), |_| reply.core.withdraw_if_suspect(tenant, &id));
-            let run = ClusterRun { request: request.clone(), id, job, slice: opened.slice };
+            let slice = opened.slice;
+            let run = ClusterRun { request: request.clone(), id, job, slice, gas_allowed: None };
             return match is_withdrawn {
                 Ok(is_withdrawn) => reply.hand_over(run, known, is_withdrawn),
                 Err(error) => reply.send(Err(error.into())),

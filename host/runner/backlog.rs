@@ -125,7 +125,7 @@ async fn report(state: PathBuf, total: Arc<AtomicU64>, cores: watch::Sender<usiz
 impl WorkloadRunner {
     /// Returns an empty backlog.
     pub fn backlog(&self) -> JobBacklog {
-        let cores = self.0.cluster.get().and_then(|cluster| cluster.cores());
+        let cores = self.0.cluster.get().map(|cluster| cluster.cores());
         JobBacklog { jobs: 0, total: self.0.backlogs.in_process.clone(), cores }
     }
 
@@ -135,7 +135,7 @@ impl WorkloadRunner {
         reported.retain(|_, (_, time)| time.elapsed() < REPORT_COUNTS_FOR);
         reported.insert(report.source, (report.jobs, Instant::now()));
         drop(reported);
-        self.0.cluster.get().and_then(|cluster| cluster.cores()).map_or(0, |it| *it.borrow())
+        self.0.cluster.get().map_or(0, |cluster| *cluster.cores().borrow())
     }
 
     /// Returns the jobs that are in a backlog, or wait for a thread or a member.

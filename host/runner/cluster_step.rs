@@ -70,11 +70,8 @@ impl ClusterStep {
         // A stopped run has no proof to dispute, so only this node's own count may charge for it.
         let uncounted = bill.filter(|_| !is_counted);
         let count_here = || (!is_single).then_some(RunStep::Count(GasCount::Needed));
-        let answer = match uncounted.map(Bill::gas_allowed) {
-            Some(gas) if gas < run.job.limits.gas => cluster.run_within(run, gas),
-            _ => cluster.run(run),
-        };
-        let result = match answer.await {
+        let gas_allowed = uncounted.map(Bill::gas_allowed).filter(|gas| *gas < run.job.limits.gas);
+        let result = match cluster.run(ClusterRun { gas_allowed, ..run }).await {
             ClusterAnswer::Ran(result) => result,
             ClusterAnswer::TooFewOwners => return failed(RunError::TooFewOwners),
             _ if uncounted.is_some() => return count_here(),

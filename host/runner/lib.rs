@@ -61,7 +61,7 @@ pub use self::capacity::Capacity;
 use self::cluster_step::ClusterStep;
 pub use self::earnings::{Earnings, Pay};
 use self::members::cluster::DispatchThreads;
-pub use self::members::cluster::{ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner};
+pub use self::members::cluster::{ClusterAnswer, ClusterRun, ClusterRunner};
 pub use self::members::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
 pub use self::members::withdrawal::StoredResults;
 use self::observation::{AnswerCounts, UsageGuard};

@@ -14,9 +14,7 @@ use crate::base::random::random_below;
 use crate::fleet::{SliceCopy, WaitingRun};
 use crate::job::{OwnerName, Placement, RunRequest};
 use crate::proof::{Agreement, OwnersProof, SliceProof};
-use crate::runner::{
-    ClusterAnswer, ClusterAnswerFuture, ClusterRun, ClusterRunner, Pay, RunResult,
-};
+use crate::runner::{ClusterAnswer, ClusterRun, ClusterRunner, Pay, RunResult};
 use crate::sent_run::{MemberEnd, RunContents, SHORT_BYTES, SentRun};
 use compute_layout::Verdict;
 use compute_rerun::Finding;
@@ -180,32 +178,22 @@ impl Coordinator {
 }
 
 impl ClusterRunner for Coordinator {
-    fn is_ready(&self) -> bool {
-        self.connection.is_open() && self.fleet.lock().has_members()
-    }
-
     fn is_ready_for(&self, request: &RunRequest) -> bool {
         let policy = &request.options.policy;
         let price_max = policy.price_max.unwrap_or(u64::MAX);
         self.connection.is_open() && self.fleet.lock().has_member_for(&policy.owners, price_max)
     }
 
-    fn cores(&self) -> Option<watch::Receiver<usize>> {
-        Some(self.cores.subscribe())
+    fn cores(&self) -> watch::Receiver<usize> {
+        self.cores.subscribe()
     }
 
     fn waiting(&self) -> u64 {
         self.fleet.lock().waiting_jobs()
     }
 
-    fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_> {
+    fn run(&self, run: ClusterRun) -> BoxFuture<'_, ClusterAnswer> {
         Box::pin(self.run_on_members(Arc::new(run.into())))
-    }
-
-    fn run_within(&self, run: ClusterRun, gas_allowed: u64) -> ClusterAnswerFuture<'_> {
-        let mut contents = RunContents::from(run);
-        contents.gas_allowed = Some(gas_allowed);
-        Box::pin(self.run_on_members(Arc::new(contents)))
     }
 
     fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str) {

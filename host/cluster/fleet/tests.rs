@@ -294,7 +294,7 @@ fn a_member_that_is_too_dear_gets_no_work() {
     for (price, is_new) in [(6, true), (6, false), (5, true)] {
         let heartbeat = Heartbeat { price, ..heartbeat(1, &[]) };
         assert_eq!(fleet.note_heartbeat(id(1), heartbeat, &NODE(), now), is_new);
-        assert_eq!(fleet.has_members(), price <= 5);
+        assert_eq!(fleet.has_member_for(&[], u64::MAX), price <= 5);
     }
     fleet.add(WaitingRun { price_max: 4, ..run(1, "a", b"") });
     fleet.add(WaitingRun { price_max: 5, ..run(2, "a", b"") });
@@ -336,7 +336,7 @@ fn without_members_the_node_gets_its_runs_back() {
     (1..=3).for_each(|number| fleet.add(run(number, "a", b"")));
     let leaving = Heartbeat { is_leaving: true, ..heartbeat(1, &[]) };
     fleet.note_heartbeat(id(1), leaving, &NODE(), now);
-    assert!(!fleet.has_members());
+    assert!(!fleet.has_member_for(&[], u64::MAX));
     assert_eq!(assigned(&mut fleet, now), []);
     assert_eq!(fleet.take_given_up(), [1, 2, 3]);
 }

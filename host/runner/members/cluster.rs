@@ -1,7 +1,6 @@
 //! Cluster runs: a node can let other machines run a guest. Everything else of a request stays
 //! here: the cache, the single flight, and the store of proofs.
 
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -22,6 +21,9 @@ pub struct ClusterRun {
     pub id: SliceId,
     pub job: Job,
     pub slice: OpenSlice,
+    /// The gas for which the buyer can pay, if that is below the limit. A run that needs more is
+    /// declined.
+    pub gas_allowed: Option<u64>,
 }
 
 /// The result of a run on other machines.
@@ -36,48 +38,27 @@ pub enum ClusterAnswer {
     TooFewOwners,
 }
 
-pub type ClusterAnswerFuture<'a> = Pin<Box<dyn Future<Output = ClusterAnswer> + Send + 'a>>;
-
 /// Other machines that run guests for this node.
 pub trait ClusterRunner: Send + Sync {
-    /// Returns whether a machine is there to run something.
-    fn is_ready(&self) -> bool;
-
     /// Returns whether a machine is there that the policy of `request` allows.
-    fn is_ready_for(&self, _request: &RunRequest) -> bool {
-        self.is_ready()
-    }
+    fn is_ready_for(&self, request: &RunRequest) -> bool;
 
     /// Watches the number of guests that the machines run at once. Each new machine is a change.
-    fn cores(&self) -> Option<watch::Receiver<usize>> {
-        None
-    }
+    fn cores(&self) -> watch::Receiver<usize>;
 
     /// Returns the number of runs that wait for a machine.
-    fn waiting(&self) -> u64 {
-        0
-    }
+    fn waiting(&self) -> u64;
 
     /// Runs a guest elsewhere. A caller that drops the future cancels the run.
-    fn run(&self, run: ClusterRun) -> ClusterAnswerFuture<'_>;
-
-    /// Does the same for a run whose buyer can pay only for so much gas, which is below its limit.
-    /// Declines it if it needs more.
-    fn run_within(&self, _run: ClusterRun, _gas_allowed: u64) -> ClusterAnswerFuture<'_> {
-        Box::pin(async { ClusterAnswer::Declined })
-    }
+    fn run(&self, run: ClusterRun) -> BoxFuture<'_, ClusterAnswer>;
 
     /// Gives no more work to the machines of an owner, because one has signed a false proof.
-    fn blame(&self, _owner: &OwnerName, _proof: &SliceProof, _why: &str) {}
+    fn blame(&self, owner: &OwnerName, proof: &SliceProof, why: &str);
 
-    fn has_expelled(&self, _owner: &OwnerName) -> bool {
-        false
-    }
+    fn has_expelled(&self, owner: &OwnerName) -> bool;
 
     /// Returns the verdict of independent engines on the proof of a run.
-    fn verdict(&self, _run: ClusterRun, _proof: SliceProof) -> BoxFuture<'_, Verdict> {
-        Box::pin(async { Verdict::Unverifiable("the cluster has no referee".to_owned()) })
-    }
+    fn verdict(&self, run: ClusterRun, proof: SliceProof) -> BoxFuture<'_, Verdict>;
 }
 
 /// Threads that open the slices for other machines, so that these wait for no guest of this one.

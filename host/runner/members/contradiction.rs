@@ -53,7 +53,7 @@ impl RunnerCore {
         let Some(cluster) = self.cluster.get() else { return Ok(None) };
         let (id, job) = (proof.slice_id().clone(), proof.job().clone());
         let slice = self.open(request, &RunProgress::default())?.slice;
-        let run = ClusterRun { request: request.clone(), id, job, slice };
+        let run = ClusterRun { request: request.clone(), id, job, slice, gas_allowed: None };
         Ok(match Handle::current().block_on(cluster.verdict(run, proof.clone())) {
             Verdict::Agree => Some(false),
             Verdict::Disagree(why) => {
