@@ -70,11 +70,13 @@ impl RawBytes {
 pub struct Failure {
     pub code: String,
     pub message: String,
+    /// The log of a guest that reached its time limit, and so has no result.
+    pub timeout_log: String,
 }
 
 impl Failure {
     pub fn new(code: &str, error: &impl std::fmt::Display) -> Self {
-        Self { code: code.to_owned(), message: error.to_string() }
+        Self { code: code.to_owned(), message: error.to_string(), timeout_log: String::new() }
     }
 }
 
@@ -162,7 +164,7 @@ impl NodeClient {
             }
             let event: Result<O::Event, Failure> =
                 serde_json::from_slice(&line).map_err(|_| ApiError::NotUnderstood)?;
-            let failed = |Failure { code, message }| ApiError::Failed { code, message };
+            let failed = |Failure { code, message, .. }| ApiError::Failed { code, message };
             let mut event = event.map_err(failed)?;
             if let Some(raw) = O::raw_bytes(&mut event) {
                 if raw.bytes > EVENT_BYTES_MAX {

@@ -12,12 +12,12 @@ use compute_files::BatchProgress;
 use compute_interface::client::NodeClient;
 use compute_interface::terminal::print_error;
 use compute_jobs::job::built_in_named;
+use compute_runner::RunAnswer;
 use compute_runner::batch::{
     AssetSource, Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
     SliceReport, UnfinishedSlices,
 };
 use compute_runner::policy_warning::PolicyWarning;
-use compute_runner::{RunAnswer, RunProgress};
 use compute_sandbox::{Confinement, Priority};
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
@@ -73,16 +73,7 @@ impl RunningBatch {
 }
 
 /// Runs a batch of one slice, which is one of many steps. A guest's failure is not an `Err`.
-pub async fn run_one(client: &BatchClient, request: BatchRequest) -> anyhow::Result<RunAnswer> {
-    run_one_logged(client, request, &mut String::new()).await
-}
-
-/// Does the same. `timeout_log` gets the log of a guest that reaches its time limit.
-pub async fn run_one_logged(
-    client: &BatchClient,
-    mut request: BatchRequest,
-    timeout_log: &mut String,
-) -> anyhow::Result<RunAnswer> {
+pub async fn run_one(client: &BatchClient, mut request: BatchRequest) -> anyhow::Result<RunAnswer> {
     let parts = match client.clone() {
         // The queue needs the type of an error, to decide on another attempt.
         NodeClient::InProcess(node) => {
@@ -90,10 +81,7 @@ pub async fn run_one_logged(
             let is_command = node.priority == Priority::Command;
             let batch = blocking(move || Batch::open(request, &node)).await??;
             batch.warning.iter().filter(|_| is_command).for_each(PolicyWarning::print);
-            let progress = RunProgress::default();
-            let ran = batch.run_first(&progress).await?;
-            *timeout_log = progress.timeout_log();
-            return Ok(ran?);
+            return Ok(batch.run_first().await??);
         }
         NodeClient::Socket(state) => {
             make_absolute(&mut request)?;
@@ -104,7 +92,6 @@ pub async fn run_one_logged(
     let mut parts = pin!(parts);
     while let Some(part) = parts.next().await {
         if let BatchPart::Ended(report) = part? {
-            *timeout_log = report.timeout_log;
             return Ok(report.result?);
         }
     }

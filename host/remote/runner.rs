@@ -229,7 +229,7 @@ impl SellerRunner {
         }
         let result = Arc::new(RunResult::of(proof, output, log.into_bytes()));
         let result = Ok(RunAnswer { result, source });
-        Ok(SliceReport { result, certificate, timeout_log: String::new() })
+        Ok(SliceReport { result, certificate })
     }
 
     /// Runs a job again here, and keeps a refuted proof as evidence.

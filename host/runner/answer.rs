@@ -108,6 +108,16 @@ pub enum RunError {
 }
 
 impl RunError {
+    /// Returns the log of a guest that reached its time limit, or was cancelled, on this machine.
+    pub fn timeout_log(&self) -> String {
+        match self {
+            Self::Sandbox(SandboxError::Deadline { log } | SandboxError::Cancelled { log }) => {
+                String::from_utf8_lossy(log).into_owned()
+            }
+            _ => String::new(),
+        }
+    }
+
     /// Returns a stable name for programs.
     pub fn code(&self) -> &'static str {
         match self {

@@ -64,12 +64,7 @@ pub enum BatchEvent {
     /// Output of the only slice, whose guest still runs. Its `Ran` repeats it.
     Written { piece: Binary },
     /// The next slice has no result.
-    NotRun {
-        #[serde(flatten)]
-        failure: Failure,
-        #[serde(default, skip_serializing_if = "String::is_empty")]
-        timeout_log: String,
-    },
+    NotRun(Failure),
 }
 
 /// A part of a batch that runs.
@@ -84,13 +79,11 @@ pub struct SliceReport {
     pub result: Result<RunAnswer, Failure>,
     /// Present if several owners have run the slice.
     pub certificate: Option<Vec<u8>>,
-    /// The log of a guest that reached its time limit, and so has no result.
-    pub timeout_log: String,
 }
 
 impl From<Failure> for SliceReport {
     fn from(failure: Failure) -> Self {
-        Self { result: Err(failure), certificate: None, timeout_log: String::new() }
+        Self { result: Err(failure), certificate: None }
     }
 }
 
@@ -244,13 +237,11 @@ impl Batch {
     }
 
     /// Runs the first slice. The outer error says why it could not be opened.
-    pub async fn run_first(
-        self,
-        progress: &RunProgress,
-    ) -> Result<Result<RunAnswer, RunError>, Failure> {
+    pub async fn run_first(self) -> Result<Result<RunAnswer, RunError>, Failure> {
         let first = self.slices.into_iter().next();
         let slice = first.ok_or_else(|| Failure::new("malformed", &"the batch has no slice"))?;
-        Ok(self.runner.run_for(slice.request?, &self.wanted, slice.known_output, progress).await)
+        let progress = RunProgress::default();
+        Ok(self.runner.run_for(slice.request?, &self.wanted, slice.known_output, &progress).await)
     }
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
@@ -275,7 +266,7 @@ impl Batch {
                 let progress = unfinished.begin(index, file.clone());
                 let ran = runner.run_for(request, &wanted, known_output, &progress).await;
                 unfinished.end(index);
-                ended(ran, &file, &runner, &progress)
+                ended(ran, &file, &runner)
             }
         });
         Either::Right(in_order(runs, backlog))
@@ -291,21 +282,16 @@ fn streamed(
     stream::unfold((run, file, runner), async |(mut run, file, runner)| {
         let part = match run.next().await? {
             RunPart::Written(output) => BatchPart::Written(output),
-            RunPart::Ended(ran) => ended(ran, &file, &runner, run.progress()),
+            RunPart::Ended(ran) => ended(ran, &file, &runner),
         };
         Some((part, (run, file, runner)))
     })
 }
 
 /// Returns the end of the slice in `file`.
-fn ended(
-    ran: Result<RunAnswer, RunError>,
-    file: &Path,
-    runner: &WorkloadRunner,
-    progress: &RunProgress,
-) -> BatchPart {
+fn ended(ran: Result<RunAnswer, RunError>, file: &Path, runner: &WorkloadRunner) -> BatchPart {
     let agreement = ran.as_ref().ok().and_then(|answer| answer.result.agreement.clone());
     let certificate = agreement.map(|agreement| runner.certify(agreement).to_bytes());
     let result = ran.map_err(|error| slice_failure(file, &error));
-    BatchPart::Ended(SliceReport { result, certificate, timeout_log: progress.timeout_log() })
+    BatchPart::Ended(SliceReport { result, certificate })
 }

@@ -38,13 +38,13 @@ pub fn hash_line(first: &str, file: &Path) -> Vec<u8> {
 }
 
 /// Formats one object: the file, and either the proof in JSON format with its source, or the error.
-pub fn json_line(file: &Path, result: &Result<RunAnswer, Failure>, timeout_log: &str) -> Vec<u8> {
+pub fn json_line(file: &Path, result: &Result<RunAnswer, Failure>) -> Vec<u8> {
     let mut object = json!({ "file": file.to_string_lossy() });
     match result {
         Err(failure) => {
             object["error"] = json!({ "code": failure.code, "message": failure.message });
-            if !timeout_log.is_empty() {
-                object["log"] = json!(timeout_log);
+            if !failure.timeout_log.is_empty() {
+                object["log"] = json!(failure.timeout_log);
             }
         }
         Ok(answer) => {

@@ -148,7 +148,7 @@ impl BatchReporter for RunReporter<'_> {
         self.proven += usize::from(result.is_ok());
         self.bar.finish_one();
         let line = if self.plan.args.batch.json {
-            json_line(file, &result, &report.timeout_log)
+            json_line(file, &result)
         } else {
             text_line(file, &result)
         };
@@ -167,8 +167,10 @@ impl BatchReporter for RunReporter<'_> {
                 Ok(end)
             }
             _ => {
-                if !self.plan.args.batch.json {
-                    print_timeout_log(&name, &report.timeout_log);
+                if let Err(failure) = &result
+                    && !self.plan.args.batch.json
+                {
+                    print_timeout_log(&name, &failure.timeout_log);
                 }
                 print_message();
                 print(&line).map(|()| end)

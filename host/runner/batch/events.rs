@@ -49,12 +49,9 @@ impl EventReader {
                 let result = RunResult::of(proof, has_output.then_some(output), log.0).into();
                 let result = Ok(RunAnswer { result, source });
                 let certificate = certificate.map(|certificate| certificate.0);
-                let timeout_log = String::new();
-                Some(BatchPart::Ended(SliceReport { result, certificate, timeout_log }))
+                Some(BatchPart::Ended(SliceReport { result, certificate }))
             }
-            BatchEvent::NotRun { failure, timeout_log } => {
-                Some(BatchPart::Ended(SliceReport { timeout_log, ..failure.into() }))
-            }
+            BatchEvent::NotRun(failure) => Some(BatchPart::Ended(failure.into())),
             BatchEvent::Written { piece } => Some(BatchPart::Written(piece.0)),
             BatchEvent::Compiling | BatchEvent::Warning(_) => None,
         })

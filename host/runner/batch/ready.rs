@@ -118,9 +118,10 @@ impl BatchAsset {
 
 pub fn slice_failure(file: &Path, error: &RunError) -> Failure {
     match error {
-        RunError::Sandbox(_) => {
-            Failure::new(error.code(), &format_args!("`{}`: {error}", file.display()))
-        }
+        RunError::Sandbox(_) => Failure {
+            timeout_log: error.timeout_log(),
+            ..Failure::new(error.code(), &format_args!("`{}`: {error}", file.display()))
+        },
         _ => Failure::new(error.code(), error),
     }
 }
@@ -132,5 +133,5 @@ fn unknown_workload(file: &Path) -> Failure {
         --module",
         file.display()
     );
-    Failure { code: "unknown_workload".to_owned(), message }
+    Failure::new("unknown_workload", &message)
 }

@@ -67,11 +67,11 @@ async fn run(
                 BatchPart::Written(piece) => {
                     events.send(BatchEvent::Written { piece: Binary(piece) }).await
                 }
-                BatchPart::Ended(SliceReport { result: Ok(answer), certificate, .. }) => {
+                BatchPart::Ended(SliceReport { result: Ok(answer), certificate }) => {
                     send_answer(answer, certificate, events).await
                 }
-                BatchPart::Ended(SliceReport { result: Err(failure), timeout_log, .. }) => {
-                    events.send(BatchEvent::NotRun { failure, timeout_log }).await
+                BatchPart::Ended(SliceReport { result: Err(failure), .. }) => {
+                    events.send(BatchEvent::NotRun(failure)).await
                 }
             };
             if sent.is_err() {

@@ -13,9 +13,9 @@ use crate::run::backtraces::BacktracePrinter;
 use crate::run::reporter::{print_log, print_timeout_log};
 use compute_base::digest::Digest;
 use compute_files::{BatchProgress, WorkBar};
-use compute_remote::{BatchClient, EstimatedWork, WorkSample, run_one, run_one_logged};
-use compute_runner::batch::{BatchAsset, BatchFile, BatchRequest};
-use compute_runner::{CacheSource, JobBacklog, RunAnswer};
+use compute_remote::{BatchClient, EstimatedWork, WorkSample, run_one};
+use compute_runner::batch::{BatchAsset, BatchFile, BatchRequest, Failure};
+use compute_runner::{CacheSource, JobBacklog, RunAnswer, RunError};
 use compute_sandbox::{ArchiveContent, ArchiveError, read_archive};
 use compute_split::{CutInputs, LENGTHS_ASSET, PartSteps, SplitInput};
 
@@ -111,9 +111,13 @@ impl<'a> CommandSteps<'a> {
         file: BatchFile,
     ) -> anyhow::Result<RunAnswer> {
         let request = BatchRequest { files: vec![file], ..request };
-        let mut log = String::new();
-        let answer = run_one_logged(self.client, request, &mut log).await;
-        answer.inspect_err(|_| self.bar.lock().suspend(|| print_timeout_log(name, &log)))
+        run_one(self.client, request).await.inspect_err(|error| {
+            let log = match error.downcast_ref::<Failure>() {
+                Some(failure) => failure.timeout_log.clone(),
+                None => error.downcast_ref().map(RunError::timeout_log).unwrap_or_default(),
+            };
+            self.bar.lock().suspend(|| print_timeout_log(name, &log));
+        })
     }
 
     fn report(&self, request: &BatchRequest, name: &str, slice: &Path, answer: &RunAnswer) {
