@@ -27,7 +27,6 @@ pub struct ClusterStatus {
     /// `None` while the node is not connected.
     pub server_version: Option<String>,
     /// Why the node does not use the server that it has reached.
-    #[serde(default)]
     pub refusal: Option<String>,
     pub members: Vec<MemberStatus>,
     /// Slices that wait for a member, by their tokens.
@@ -37,10 +36,8 @@ pub struct ClusterStatus {
     /// Sums that the owners have earned, also those whose machines have left.
     pub earnings: BTreeMap<OwnerName, Earnings>,
     /// Their amounts without rounding.
-    #[serde(default)]
     pub exact_earnings: BTreeMap<OwnerName, Money>,
     /// Prices at which the node loses money.
-    #[serde(default)]
     pub warnings: BTreeSet<String>,
 }
 

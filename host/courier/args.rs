@@ -211,7 +211,6 @@ pub struct SendArguments {
     pub on: Option<RemoteName>,
     /// The one file that follows a request to the node.
     #[arg(skip)]
-    #[serde(default)]
     pub file: SentFile,
 }
 

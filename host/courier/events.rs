@@ -49,7 +49,6 @@ pub enum CourierEvent {
         bundle: Blob,
         is_pruned: bool,
         /// The entries that the inbox has, unless it has all.
-        #[serde(default)]
         merged: Option<MergedEntries>,
     },
     /// The directory in which that folder has copies of pruned content.
@@ -160,7 +159,6 @@ pub struct ReceivedBundle {
     pub name: Option<BundleName>,
     /// False if a later version of the file has arrived from the same carrier.
     pub is_newest: bool,
-    #[serde(default)]
     pub is_increment: bool,
     pub attributes: FileAttributes,
     /// Reason why a bundle that is meant for the inbox is not there.
@@ -197,7 +195,6 @@ pub struct PruneTotals {
     pub only_copy_bytes: u64,
     pub has_inbox: bool,
     pub dry_run: bool,
-    #[serde(default)]
     pub versions: bool,
 }
 

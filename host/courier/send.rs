@@ -80,7 +80,6 @@ pub struct SentFile {
     pub sealed_name: Option<BundleName>,
     /// True if even a repeat is to be delivered.
     pub again: bool,
-    #[serde(default)]
     pub increment: Option<IncrementSpan>,
 }
 

@@ -13,7 +13,6 @@ pub struct TenantData {
     pub proofs: usize,
     pub modules: usize,
     /// Modules with settings of `module configure`.
-    #[serde(default)]
     pub handlers: usize,
 }
 

@@ -17,7 +17,6 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::tls::{ServerCertificate, Tls};
 use compute_market::Market;
 use serde::{Deserialize, Serialize};
-use tokio::task::block_in_place;
 
 use crate::config::{Config, ConfigFile, TokenEntry, token_hashes};
 use crate::http::TokenRegistry;
@@ -69,23 +68,22 @@ impl AccessSettings {
     }
 }
 
-/// Reloads the running node as SIGHUP does. The response is the node's address for its clients.
+/// Reloads the running node as SIGHUP does.
 #[derive(Serialize)]
 pub struct ReloadAccess {}
 
-impl Operation for ReloadAccess {
-    type Answer = String;
-    const METHOD: Method = Method::POST;
-    const PATH: &str = "/v1/local/reload";
+#[derive(Serialize, Deserialize)]
+pub struct Reloaded {
+    /// The node's address for its clients.
+    pub url: String,
+    /// A warning about the changes of the config that the running node ignores.
+    pub warning: Option<String>,
 }
 
-/// Asks for a warning about the changes of the config that the running node ignores.
-#[derive(Serialize)]
-pub struct ShowIgnoredChanges {}
-
-impl Operation for ShowIgnoredChanges {
-    type Answer = Option<String>;
-    const PATH: &str = ReloadAccess::PATH;
+impl Operation for ReloadAccess {
+    type Answer = Reloaded;
+    const METHOD: Method = Method::POST;
+    const PATH: &str = "/v1/local/reload";
 }
 
 /// Makes the running node refuse a token. The response is its hash, if the node had it.
@@ -119,15 +117,11 @@ impl Reload {
         let revoke = async move |Json(RevokeToken { name }): Json<RevokeToken>| {
             Json(authenticator.revoke(|token| token.name.token() == Some(&name)).pop())
         };
-        let this = self.clone();
-        let ignored = async move || Json(block_in_place(|| this.at_start.changes(&this.data_dir)));
         let reload = async move || match self.clone().execute_and_log().await {
-            Ok(()) => Ok(Json(self.url())),
+            Ok(warning) => Ok(Json(Reloaded { url: self.url(), warning })),
             Err(error) => Err(HttpProblem::malformed(format!("{error:#}"))),
         };
-        Router::new()
-            .route(ReloadAccess::PATH, post(reload).get(ignored))
-            .route(RevokeToken::PATH, post(revoke))
+        Router::new().route(ReloadAccess::PATH, post(reload)).route(RevokeToken::PATH, post(revoke))
     }
 
     /// Adds a customer, and returns the secret of its token.
@@ -151,20 +145,21 @@ impl Reload {
         }
     }
 
-    pub async fn execute_and_log(self: Arc<Self>) -> anyhow::Result<()> {
+    /// Returns a warning about the changes that the node ignores.
+    pub async fn execute_and_log(self: Arc<Self>) -> anyhow::Result<Option<String>> {
         let reloaded = blocking(move || self.execute()).await?;
         match &reloaded {
-            Ok(tokens) => tracing::info!(tokens, "reloaded tokens and certificate"),
+            Ok((tokens, _)) => tracing::info!(tokens, "reloaded tokens and certificate"),
             Err(error) => tracing::error!(
                 "cannot reload tokens and certificate; the former ones stay in use: {error:#}"
             ),
         }
-        reloaded.map(drop)
+        reloaded.map(|(_, warning)| warning)
     }
 
     /// Replaces the tokens, the prices and the certificate, all or none; but a revocation always
-    /// takes effect. Returns the number of tokens.
-    fn execute(&self) -> anyhow::Result<usize> {
+    /// takes effect. Returns the number of tokens, and that warning.
+    fn execute(&self) -> anyhow::Result<(usize, Option<String>)> {
         let _turn = ONE_AT_A_TIME.lock();
         self.replace_all().inspect_err(|_| self.apply_revocations())
     }
@@ -184,7 +179,7 @@ impl Reload {
         });
     }
 
-    fn replace_all(&self) -> anyhow::Result<usize> {
+    fn replace_all(&self) -> anyhow::Result<(usize, Option<String>)> {
         self.data_dir.check_complete()?;
         let config = self.data_dir.read_config()?;
         let AccessSettings { tokens, certificate } = AccessSettings::read(&config, &self.data_dir)?;
@@ -205,8 +200,8 @@ impl Reload {
         if let (Some(tls), Some(certificate)) = (&self.tls, certificate) {
             tls.replace(certificate);
         }
-        self.at_start.changes(&self.data_dir).inspect(|warning| tracing::warn!("{warning}"));
-        Ok(count)
+        let warning = self.at_start.changes(&self.data_dir);
+        Ok((count, warning.inspect(|warning| tracing::warn!("{warning}"))))
     }
 }
 

@@ -16,7 +16,7 @@ use compute_interface::table::ListWriter;
 use compute_jobs::job::Tenant;
 use serde_json::json;
 
-use super::reload::{ReloadAccess, RevokeToken, ShowIgnoredChanges};
+use super::reload::{ReloadAccess, Reloaded, RevokeToken};
 use super::{ExitStatus, print, print_error};
 use crate::config::{ConfigFile, TokenEntry, account_name, token_hashes};
 use crate::node::DataDir;
@@ -164,8 +164,8 @@ fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
 /// Returns the address of the running node, for an invitation.
 pub fn own_url(data_dir: &DataDir) -> anyhow::Result<String> {
     let running = BlockingClient::running(&data_dir.state())?;
-    let url = running.map(|node| node.call(&ReloadAccess {})).transpose()?;
-    url.filter(|url| !url.contains("//HOST")).context(
+    let reloaded = running.map(|node| node.call(&ReloadAccess {})).transpose()?;
+    reloaded.map(|it| it.url).filter(|url| !url.contains("//HOST")).context(
         "the address of this node is not known; name it with --url, such as \
         https://node.example:7700",
     )
@@ -278,10 +278,10 @@ fn remove(name: &str, data_dir: &DataDir) -> anyhow::Result<()> {
 /// Makes the running node read its tokens again, if there is one, and returns its address.
 fn reload(data_dir: &DataDir) -> anyhow::Result<Option<String>> {
     let Some(node) = BlockingClient::running(&data_dir.state())? else { return Ok(None) };
-    let url = node.call(&ReloadAccess {});
-    let url =
-        url.context("the config is saved, but the running node still uses its former tokens")?;
-    if let Some(warning) = node.call(&ShowIgnoredChanges {})? {
+    let Reloaded { url, warning } = node
+        .call(&ReloadAccess {})
+        .context("the config is saved, but the running node still uses its former tokens")?;
+    if let Some(warning) = warning {
         print_error("warning", &warning);
     }
     Ok(Some(url))

@@ -94,7 +94,6 @@ pub struct Summary {
     pub next_due_ms: Option<u64>,
     pub dead: u64,
     /// The dead receipts of whose file a later version was delivered. Only the command counts them.
-    #[serde(default)]
     pub superseded: u64,
     pub interrupted: bool,
 }

@@ -55,10 +55,8 @@ pub struct BatchFile {
     /// Digest of an output that the command has already. If this is the result, it is not sent.
     pub known_output: Option<Digest>,
     /// Files whose concatenation replaces `copy`. Not for a remote.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<SlicePart>,
     /// The name under which the guest sees the file, with `slice` as an alias.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_name: Option<String>,
 }
 
