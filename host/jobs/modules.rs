@@ -29,8 +29,7 @@ use compute_sandbox::{
     Sandbox, SandboxError, format_of,
 };
 
-pub use self::cache::{CacheContents, RemovedCode};
-pub use self::cache::{settings_of, verifier_code_name};
+pub use self::cache::{CacheContents, RemovedCode, settings_of, verifier_code_name};
 pub use self::code::CompiledCode;
 pub use self::code::contents::ContentFiles;
 pub use self::error::ModulesError;
@@ -41,12 +40,10 @@ pub use self::problem::{of_module, of_stored};
 pub use self::proof_parts::{ProofParts, TEXT_BYTES_MAX};
 pub use self::shipped::read_by as read_shipped;
 pub use self::shipped::write_sections;
-use self::stored::tenant_of;
 pub use self::stored::{
-    AddedModule, AddedParts, Listed, ModuleRecord, ModuleView, NameClaim, Page, Quota, StoredError,
-    StoredModules, StoredTotals,
+    AddedParts, EarlierBuild, Listed, ModuleRecord, ModuleView, NameClaim, NameMove, Page, Quota,
+    StoredError, StoredModules, StoredTotals, tenant_of,
 };
-pub use self::stored::{EarlierBuild, NameMove};
 pub use self::tiers::Recompile;
 use self::tiers::Recompiler;
 use crate::job::{Tenant, WorkloadGuest, built_in, is_reference};
@@ -470,7 +467,7 @@ impl Modules {
         }
         self.program_for(WorkloadGuest::Admitted(admitted), &tenant_of(&record.added_by))?;
         let stored = self.store().map_err(of_store)?;
-        stored.add_named(&admitted.digest(), admitted.wasm(), record, claim).map_err(of_store)
+        stored.add(&admitted.digest(), admitted.wasm(), record, claim).map_err(of_store)
     }
 }
 

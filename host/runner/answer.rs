@@ -13,14 +13,17 @@ use compute_market::PaymentError;
 use compute_proof::{Agreement, Claim, Contradiction, Job, Observed, SliceProof, UnsignedProof};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::{Execution, Outcome, SandboxError, SeedAndTime, remark_on};
+use utoipa::ToSchema;
 
 pub use self::reason::{panic_in, reason_of, remarks_in};
 use super::earnings::Pay;
 use super::replay::replay_key;
 use super::threads::ThreadsError;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+/// Source of a result: a run, or the cache in memory or on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
+#[schema(as = Source)]
 pub enum CacheSource {
     Run,
     Memory,

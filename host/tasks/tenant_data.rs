@@ -50,7 +50,7 @@ impl SliceService {
         self.handlers.forget(tenant)?;
         modules.parts().map_or(Ok(()), |parts| parts.forget(tenant))?;
         for digest in modules.store()?.added_by(tenant)? {
-            if modules.store()?.remove_of(&ModuleKey::Digest(digest), Some(tenant))? {
+            if modules.store()?.remove(&ModuleKey::Digest(digest), Some(tenant))? {
                 modules.remove_code(&digest);
             }
         }

@@ -204,7 +204,7 @@ fn a_module_can_be_removed_while_it_runs() {
     let input = Box::new(Held(Mutex::new(held)));
     let work = Invocation::new(input, Limits::DEFAULT);
     let running = std::thread::spawn(move || sandbox.run(&program, work).unwrap());
-    assert!(modules.store().unwrap().remove(&ModuleKey::Digest(digest)).unwrap());
+    assert!(modules.store().unwrap().remove(&ModuleKey::Digest(digest), None).unwrap());
     assert!(
         modules.program(WorkloadGuest::Stored(digest)).is_err(),
         "a removed module cannot run, even if its code is in memory"

@@ -3,9 +3,7 @@
 
 use std::fs;
 
-use compute_jobs::modules::{
-    AddedModule, Listed, ModuleKey, ModuleRecord, Quota, StoredError, StoredModules,
-};
+use compute_jobs::modules::{Listed, ModuleKey, ModuleRecord, Quota, StoredError, StoredModules};
 use compute_sandbox::digest::Digest;
 use compute_sandbox::{Admitted, meter};
 
@@ -239,8 +237,9 @@ fn record(wasm: &[u8]) -> ModuleRecord {
     ModuleRecord::new(wasm.len() as u64, 1, "a test".to_owned())
 }
 
-fn add(store: &StoredModules, word: &str) -> Result<AddedModule, StoredError> {
-    store.add(&digest(word), &wasm(word), &record(&wasm(word)))
+/// Returns whether the module is new.
+fn add(store: &StoredModules, word: &str) -> Result<bool, StoredError> {
+    Ok(store.add(&digest(word), &wasm(word), &record(&wasm(word)), None)?.is_new)
 }
 
 #[test]
@@ -252,12 +251,8 @@ fn adding_a_damaged_module_again_repairs_it() {
         [here.path(format!("modules/{one}.wasm")), here.path(format!("modules/{one}.json"))];
     for path in &paths {
         for damaged in [None, Some(&b""[..]), Some(b"{}"), Some(&[0; 1 << 20])] {
-            assert_eq!(
-                add(&store, "one").unwrap(),
-                AddedModule::New,
-                "a damaged or missing module is new"
-            );
-            assert_eq!(add(&store, "one").unwrap(), AddedModule::Already);
+            assert!(add(&store, "one").unwrap(), "a damaged or missing module is new");
+            assert!(!add(&store, "one").unwrap());
             assert_eq!(store.read(&one).unwrap(), wasm("one"));
             match damaged {
                 Some(bytes) => fs::write(path, bytes).unwrap(),
@@ -267,7 +262,7 @@ fn adding_a_damaged_module_again_repairs_it() {
             assert!(error.contains(&one.to_string()), "{error}");
         }
     }
-    assert_eq!(add(&store, "one").unwrap(), AddedModule::New);
+    assert!(add(&store, "one").unwrap());
     let mut changed = wasm("one");
     *changed.last_mut().unwrap() ^= 1;
     fs::write(&paths[0], changed).unwrap();
@@ -285,7 +280,7 @@ fn a_damaged_module_can_be_repaired_in_a_full_store() {
     for extension in ["wasm", "json"] {
         add(&store, "one").unwrap();
         fs::write(here.path(format!("modules/{}.{extension}", digest("one"))), "damaged").unwrap();
-        assert_eq!(add(&store, "one").unwrap(), AddedModule::New);
+        assert!(add(&store, "one").unwrap());
         assert!(matches!(add(&store, "two"), Err(StoredError::TooMany { count: 1, .. })));
     }
 }
@@ -320,7 +315,7 @@ fn incomplete_files_of_a_crash_are_removed() {
     here.file("modules/notes.txt", "not ours");
     let store = store(&here, Quota { modules_max: 1, bytes_max: wasm("one").len() as u64 });
     assert_eq!(store.page(None, 9).unwrap().modules.len(), 0);
-    assert_eq!(add(&store, "one").unwrap(), AddedModule::New, "incomplete files use no quota");
+    assert!(add(&store, "one").unwrap(), "incomplete files use no quota");
     let mut left: Vec<_> = fs::read_dir(here.path("modules"))
         .unwrap()
         .map(|entry| entry.unwrap().file_name().into_string().unwrap())
@@ -339,13 +334,13 @@ fn a_full_module_store_refuses_until_one_is_removed() {
     let two = store(&here, Quota { modules_max: 2, bytes_max: 1 << 20 });
     add(&two, "one").unwrap();
     add(&two, "two").unwrap();
-    assert_eq!(add(&two, "one").unwrap(), AddedModule::Already, "a stored module needs no space");
+    assert!(!add(&two, "one").unwrap(), "a stored module needs no space");
     let error = add(&two, "six").unwrap_err();
     assert!(
         matches!(error, StoredError::TooMany { count: 2, max: 2 })
             && error.to_string().contains("modules.modules_max")
     );
-    two.remove(&ModuleKey::Digest(digest("one"))).unwrap();
+    two.remove(&ModuleKey::Digest(digest("one")), None).unwrap();
     add(&two, "six").unwrap();
     drop(two);
     let full = store(&here, Quota { modules_max: 10, bytes_max: 3 * bytes - 1 });
@@ -366,16 +361,19 @@ fn ten_thousand_modules_can_be_stored() {
     let store = &store;
     let add = move |i: u32| {
         let admitted = Admitted::new(wasm(&format!("{i:08}"))).unwrap();
-        store.add(&admitted.digest(), admitted.wasm(), &record(admitted.wasm())).unwrap()
+        store
+            .add(&admitted.digest(), admitted.wasm(), &record(admitted.wasm()), None)
+            .unwrap()
+            .is_new
     };
     for i in 0..10_000 {
-        assert_eq!(add(i), AddedModule::New);
+        assert!(add(i));
     }
     std::thread::scope(|scope| {
         for thread in 0..32 {
             scope.spawn(move || {
                 for i in 0..20 {
-                    assert_eq!(add(20_000 + 20 * thread + i), AddedModule::New);
+                    assert!(add(20_000 + 20 * thread + i));
                     // Modules that other threads add as well.
                     add(30_000 + i);
                 }

@@ -13,15 +13,16 @@ use compute_interface::log::Routes as _;
 use compute_interface::operation::{FieldLocation, Operation};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
+use compute_interface::schema::DigestSchema;
 use compute_sandbox::{Confinement, GateReport};
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
-use utoipa::IntoParams;
+use utoipa::{IntoParams, ToSchema};
 
 use super::names::{ModuleKey, ModuleName};
 use super::{
-    AddedModule, Listed, ModuleRecord, Modules, ModulesError, NameClaim, NameMove, Page,
-    StoredError, StoredModules, of_module,
+    Listed, ModuleRecord, Modules, ModulesError, NameClaim, NameMove, Page, StoredError,
+    StoredModules, of_module,
 };
 
 /// Modules in one response: each may have a thousand adders, and a response has a bounded length.
@@ -77,7 +78,7 @@ impl StoreModule {
         Ok(Ok(ModuleReceipt {
             digest: admitted.digest(),
             bytes: record.bytes,
-            new: addition.added == AddedModule::New,
+            new: addition.is_new,
             renamed: addition.renamed,
             lacks: missing.into_iter().map(str::to_owned).collect(),
         }))
@@ -90,9 +91,13 @@ pub struct RemoveStoredModule {
     pub module: ModuleKey,
 }
 
-#[derive(Serialize, Deserialize)]
+/// Result of a removal.
+#[derive(Serialize, Deserialize, ToSchema)]
+#[schema(as = RemovedModule)]
 pub struct ModuleRemoval {
+    #[schema(value_type = DigestSchema)]
     pub digest: Digest,
+    /// True if the module itself was removed, and not only a name.
     pub module_removed: bool,
 }
 
@@ -107,7 +112,7 @@ impl RemoveStoredModule {
     fn execute(&self, modules: &Modules) -> Result<ModuleRemoval, StoredError> {
         let stored = modules.store()?;
         let digest = stored.find(&self.module)?;
-        let module_removed = stored.remove(&self.module)?;
+        let module_removed = stored.remove(&self.module, None)?;
         if module_removed {
             modules.remove_code(&digest);
         }

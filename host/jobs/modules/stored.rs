@@ -47,18 +47,11 @@ pub struct Quota {
     pub bytes_max: u64,
 }
 
-/// Result of an addition.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AddedModule {
-    New,
-    /// The same bytes were stored already.
-    Already,
-}
-
 /// Changes that an addition made.
 #[derive(Clone, Copy, Debug)]
 pub struct AddedParts {
-    pub added: AddedModule,
+    /// False if the same bytes were stored already.
+    pub is_new: bool,
     /// The module to which the name referred before.
     pub renamed: Option<Digest>,
 }
@@ -118,20 +111,10 @@ impl StoredModules {
         Self { lock_file: Some(self.directory.with_extension("lock")), ..self }
     }
 
-    /// Stores `wasm` durably, without a name.
-    pub fn add(
-        &self,
-        digest: &Digest,
-        wasm: &[u8],
-        record: &ModuleRecord,
-    ) -> Result<AddedModule, StoredError> {
-        Ok(self.add_named(digest, wasm, record, None)?.added)
-    }
-
     /// Stores `wasm` durably for the record's adder, and gives it a name in the same step. If the
     /// name has another owner, nothing is stored. An existing module is verified, and repaired if
     /// it was damaged.
-    pub fn add_named(
+    pub fn add(
         &self,
         digest: &Digest,
         wasm: &[u8],
@@ -173,10 +156,7 @@ impl StoredModules {
                 }
                 None => None,
             };
-            Ok(AddedParts {
-                added: if is_whole { AddedModule::Already } else { AddedModule::New },
-                renamed,
-            })
+            Ok(AddedParts { is_new: !is_whole, renamed })
         })
     }
 
@@ -274,17 +254,9 @@ impl StoredModules {
     /// Removes a name, or with a digest a module and all its names, of any adder. An adder is
     /// removed with its last name, and a module with its last adder. Returns whether it removed
     /// the module. A running guest is not affected.
-    pub fn remove(&self, key: &ModuleKey) -> Result<bool, StoredError> {
-        self.remove_of(key, None)
-    }
-
-    /// Removes what `by` added, as [`StoredModules::remove`] does. With a digest, removes only its
-    /// own names.
-    pub fn remove_for(&self, key: &ModuleKey, by: &str) -> Result<bool, StoredError> {
-        self.remove_of(key, Some(&tenant_of(by)))
-    }
-
-    pub fn remove_of(&self, key: &ModuleKey, by: Option<&Tenant>) -> Result<bool, StoredError> {
+    ///
+    /// With `by`, removes only what that adder added, and with a digest only its own names.
+    pub fn remove(&self, key: &ModuleKey, by: Option<&Tenant>) -> Result<bool, StoredError> {
         self.change(|index| {
             let digest = self.find(key)?;
             let not_found = || StoredError::NotFound(key.clone());

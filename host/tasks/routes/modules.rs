@@ -15,16 +15,16 @@ use compute_interface::query::Parameters;
 use compute_interface::response::{ContentLocation, ImmutableContent, with_reservation};
 use compute_interface::schema::{BinarySchema, DigestSchema, NameSchema};
 use compute_interface::spool::BodySpool;
-use compute_jobs::modules::commands::no_earlier_build;
+use compute_jobs::modules::commands::{ModuleRemoval, no_earlier_build};
 use compute_jobs::modules::{
-    AddedModule, CompilerPermit, ModuleKey, ModuleName, ModuleRecord, NameClaim, NameMove,
-    NotAName, Page,
+    CompilerPermit, ModuleKey, ModuleName, ModuleRecord, NameClaim, NameMove, NotAName, Page,
+    tenant_of,
 };
 use compute_sandbox::FILE_BYTES_MAX;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::schema::{ModuleBody, ModulePageBody, RemovedModuleBody};
+use super::schema::{ModuleBody, ModulePageBody};
 use crate::problems::of_module;
 use crate::service::SliceService;
 
@@ -122,13 +122,12 @@ fn store(
     let addition = modules.add(&admitted, claim, &record).map_err(|error| of_module(&error))?;
     let digest = admitted.digest();
     let record = view.record(&digest)?;
-    let is_new = addition.added == AddedModule::New;
     let body = ModuleBody {
-        new: Some(is_new),
+        new: Some(addition.is_new),
         renamed: Some(addition.renamed),
         ..describe(digest, record, name.into_iter().cloned().collect())
     };
-    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    let status = if addition.is_new { StatusCode::CREATED } else { StatusCode::OK };
     let location = HeaderValue::try_from(format!("/v1/modules/{digest}"))?;
     Ok((status, [(LOCATION, location)], Json(body)).into_response())
 }
@@ -284,7 +283,7 @@ pub async fn roll_back(
     delete, path = "/v1/modules/{module}", operation_id = "removeModule",
     params(("module" = NameSchema, Path, description = "Digest or name of the module.")),
     responses(
-        (status = 200, body = RemovedModuleBody,
+        (status = 200, body = ModuleRemoval,
             description = "The digest of the module, and whether the module itself was removed."),
         (status = 403, description = "The token lacks the permission `upload`, or the name or \
             module belongs to another."),
@@ -296,7 +295,7 @@ pub async fn remove(
     State(service): State<SliceService>,
     caller: Caller,
     Path(key): Path<String>,
-) -> Result<Json<RemovedModuleBody>, HttpProblem> {
+) -> Result<Json<ModuleRemoval>, HttpProblem> {
     caller.require(Permission::Upload)?;
     let key = parse_key(&key)?;
     let pools = service.pools.clone();
@@ -304,15 +303,12 @@ pub async fn remove(
     let response = pools.on_disk(&tenant, move || {
         let view = service.modules_of(&caller)?;
         let (key, digest) = view.resolve(&key)?;
-        let module_removed = if caller.may(Permission::Admin) {
-            view.stored.remove(&key)?
-        } else {
-            view.stored.remove_for(&key, &caller.name())?
-        };
+        let by = (!caller.may(Permission::Admin)).then(|| tenant_of(&caller.name()));
+        let module_removed = view.stored.remove(&key, by.as_ref())?;
         if module_removed {
             service.runner.modules().remove_code(&digest);
         }
-        Ok(Json(RemovedModuleBody { digest, module_removed }))
+        Ok(Json(ModuleRemoval { digest, module_removed }))
     });
     response.await?
 }

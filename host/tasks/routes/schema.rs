@@ -63,16 +63,6 @@ pub struct ModulePageBody {
     pub next: Option<Digest>,
 }
 
-/// Result of a removal.
-#[derive(Serialize, ToSchema)]
-#[schema(as = RemovedModule)]
-pub struct RemovedModuleBody {
-    #[schema(value_type = DigestSchema)]
-    pub digest: Digest,
-    /// True if the module itself was removed, and not only a name.
-    pub module_removed: bool,
-}
-
 /// Name of a workload that comes with the program.
 #[derive(Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]

@@ -118,7 +118,7 @@ async fn a_stored_proof_is_enough_if_the_output_is_lost() {
     done(&end(&queue, &owner, &long).await);
     assert_eq!((runner.counts().runs, output(&queue, &owner, &long)), (0, None));
     let module = ModuleKey::Digest(job.workload.digest());
-    runner.modules().store().unwrap().remove(&module).unwrap();
+    runner.modules().store().unwrap().remove(&module, None).unwrap();
     let no_module = submit(&queue, &owner, &noise(1, 100), job).unwrap();
     done(&end(&queue, &owner, &no_module).await);
     assert_eq!((runner.counts().runs, output(&queue, &owner, &no_module)), (0, None));

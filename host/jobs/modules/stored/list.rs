@@ -126,13 +126,13 @@ mod tests {
         let store = StoredModules::new(directory.path().join("modules"), quota);
         for number in 0..10_u8 {
             let record = ModuleRecord::new(1, u64::from(number), "owner".to_owned());
-            store.add(&Digest::of(&[number]), &[number], &record).unwrap();
+            store.add(&Digest::of(&[number]), &[number], &record, None).unwrap();
         }
         let names: Vec<ModuleName> = ["b", "a", "c"].map(|name| name.parse().unwrap()).into();
         for (name, module) in names.iter().zip([3, 3, 7_u8]) {
             let record = ModuleRecord::new(1, u64::from(module), "owner".to_owned());
             let claim = NameClaim { name, takes_over: false };
-            store.add_named(&Digest::of(&[module]), &[module], &record, Some(claim)).unwrap();
+            store.add(&Digest::of(&[module]), &[module], &record, Some(claim)).unwrap();
         }
         let pages = |store: &StoredModules, max: usize| -> Vec<(Digest, Vec<ModuleName>)> {
             let (mut seen, mut after) = (Vec::new(), None);
@@ -177,7 +177,7 @@ mod tests {
         let mut digests: Vec<Digest> = (0..4_u8).map(|number| Digest::of(&[number])).collect();
         digests.sort_unstable();
         for digest in &digests {
-            store.add(digest, b"x", &ModuleRecord::new(1, 0, "owner".to_owned())).unwrap();
+            store.add(digest, b"x", &ModuleRecord::new(1, 0, "owner".to_owned()), None).unwrap();
         }
         // Another process may remove the module just before its record is read.
         std::fs::remove_file(directory.path().join(format!("{}.json", digests[1]))).unwrap();

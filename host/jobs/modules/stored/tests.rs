@@ -39,7 +39,7 @@ fn add(
 ) -> Result<AddedParts, StoredError> {
     let named = named.map(name);
     let claim = named.as_ref().map(|name| NameClaim { name, takes_over: by == "owner" });
-    store.add_named(&digest(module), &wasm(module), &record(by), claim)
+    store.add(&digest(module), &wasm(module), &record(by), claim)
 }
 
 fn leads_to(store: &StoredModules, named: &str) -> Option<Digest> {
@@ -75,17 +75,20 @@ fn a_module_is_removed_with_its_last_adder() {
     add(&store, "token b", 1, Some("bb")).unwrap();
     let by_digest = ModuleKey::Digest(digest(1));
     for key in [&by_digest, &ModuleKey::Name(name("a")), &ModuleKey::Name(name("b"))] {
-        assert!(matches!(store.remove_for(key, "token c"), Err(StoredError::NotOwner(_))), "{key}");
+        assert!(
+            matches!(store.remove(key, Some(&tenant_of("token c"))), Err(StoredError::NotOwner(_))),
+            "{key}"
+        );
     }
-    assert!(!store.remove_for(&by_digest, "token a").unwrap());
+    assert!(!store.remove(&by_digest, Some(&tenant_of("token a"))).unwrap());
     let store = open(here.path(), QUOTA);
     assert_eq!((leads_to(&store, "a"), leads_to(&store, "b")), (None, Some(digest(1))));
     assert_eq!(store.record(&digest(1)).unwrap().added_by, "token b");
     assert!(
-        !store.remove_for(&ModuleKey::Name(name("b")), "token b").unwrap(),
+        !store.remove(&ModuleKey::Name(name("b")), Some(&tenant_of("token b"))).unwrap(),
         "token b has another name for it"
     );
-    assert!(store.remove_for(&ModuleKey::Name(name("bb")), "token b").unwrap());
+    assert!(store.remove(&ModuleKey::Name(name("bb")), Some(&tenant_of("token b"))).unwrap());
     assert_eq!(
         (store.page(None, 9).unwrap().modules.len(), store.totals().unwrap()),
         (0, StoredTotals::default())
@@ -99,7 +102,7 @@ fn the_node_owner_can_remove_any_module() {
     for by in ["token a", "token b"] {
         add(&store, by, 1, Some(&by[6..])).unwrap();
     }
-    assert!(store.remove(&ModuleKey::Digest(digest(1))).unwrap());
+    assert!(store.remove(&ModuleKey::Digest(digest(1)), None).unwrap());
     assert_eq!((leads_to(&store, "a"), leads_to(&store, "b")), (None, None));
 }
 
@@ -116,7 +119,7 @@ fn one_token_cannot_fill_the_store() {
         let store = open(&here.path().join(directory), quota);
         assert_eq!(fill(&store, "token a", 100), 0, "also after a restart");
         assert_eq!((fill(&store, "token b", 60), fill(&store, "owner", 180)), (1, 1));
-        assert!(store.remove_for(&ModuleKey::Digest(digest(0)), "token a").unwrap());
+        assert!(store.remove(&ModuleKey::Digest(digest(0)), Some(&tenant_of("token a"))).unwrap());
         assert_eq!(fill(&store, "owner", 100), 1, "the space of a removed module is free at once");
     }
 }
@@ -151,7 +154,7 @@ fn modules_and_names_of_version_1_are_read() {
     add(&store, "token b", 4, Some("dangling")).unwrap();
     add(&store, "token a", 4, Some("name-1")).unwrap();
     add(&store, "owner", 4, Some("name-2")).unwrap();
-    assert!(store.remove_for(&ModuleKey::Digest(digest(1)), "token a").unwrap());
+    assert!(store.remove(&ModuleKey::Digest(digest(1)), Some(&tenant_of("token a"))).unwrap());
 }
 
 #[derive(Clone, Debug)]
@@ -179,7 +182,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// Removes as one of the [`ADDERS`]. A refusal is no error here.
 fn remove(store: &StoredModules, by: usize, key: &ModuleKey) {
-    let _ = if by == 0 { store.remove(key) } else { store.remove_for(key, ADDERS[by]) };
+    let _ = store.remove(key, (by != 0).then(|| tenant_of(ADDERS[by])).as_ref());
 }
 
 proptest! {

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::{DigestSchema, SliceIdSchema};
+use super::{CacheSource, DigestSchema, SliceIdSchema};
 
 /// Signed proof of a run, in JSON format; docs/proofs.md explains its fields.
 #[derive(Deserialize, Serialize, ToSchema)]
@@ -13,7 +13,7 @@ pub struct ProofSchema {
     /// Only in the response to a run.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
-    source: Option<SourceSchema>,
+    source: Option<CacheSource>,
     version: u16,
     slice_id: SliceIdSchema,
     job: JobSchema,
@@ -35,16 +35,6 @@ pub struct ProofSchema {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(nullable = false)]
     log: Option<String>,
-}
-
-/// Source of a result: a run, or the cache in memory or on disk.
-#[derive(Deserialize, Serialize, ToSchema)]
-#[serde(rename_all = "snake_case")]
-#[schema(as = Source)]
-enum SourceSchema {
-    Run,
-    Memory,
-    Store,
 }
 
 /// Everything that decides the result of a run.
