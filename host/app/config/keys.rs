@@ -2,63 +2,10 @@
 
 use std::borrow::Cow;
 
-use compute_sandbox::LIMITS;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::ConfigProblem;
-
-/// Known keys, by table. The keys of the gate are in [`LIMITS`]. A test compares this list with
-/// [`Config`](super::Config).
-const KEYS: &[(&str, &[&str])] = &[
-    ("compute", &["jobs", "slice_bytes_max", "timeout_ms", "priority"]),
-    ("limits", &["gas", "memory_bytes", "output_bytes", "log_bytes"]),
-    ("sandbox", &["isolation", "kept_bytes_max"]),
-    ("results", &["entries_max", "bytes_max"]),
-    ("store", &["proofs_max", "outputs_bytes_max", "reserve_bytes"]),
-    ("queue", &["entries_max", "bytes_max", "finished_max", "outputs_bytes_max"]),
-    ("videos", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),
-    ("splits", &["entries_max", "bytes_max", "finished_max", "finished_bytes_max"]),
-    ("modules", &["modules_max", "bytes_max", "code_bytes_max", "tiering"]),
-    ("models", &["bytes_max"]),
-    (
-        "serve",
-        &[
-            "listen",
-            "hosts",
-            "tls_certificate",
-            "tls_key",
-            "connections_max",
-            "slice_bytes_max",
-            "body_memory_bytes_max",
-            "spool_bytes_max",
-            "isolate_tenants",
-            "private",
-        ],
-    ),
-    ("cluster", &["audit_one_in", "price_max", "price_unit", "quorum", "quorum_max", "store"]),
-    ("market", &["unit", "prices", "credit_price", "charge_timeouts", "shop"]),
-    ("prices", &["window", "file", "provider_share_percent"]),
-    (
-        "courier",
-        &[
-            "destination",
-            "listen",
-            "inbox",
-            "private_files",
-            "bundle_bytes_max",
-            "pending_max",
-            "pending_bytes_max",
-            "received_max",
-            "received_bytes_max",
-            "expires_ms",
-            "concurrency",
-            "timeout_ms",
-            "credit_per_mib",
-            "credit_per_hop",
-        ],
-    ),
-];
+use super::{COMMENTED, ConfigProblem};
 
 pub const GATE: &str = "gate";
 
@@ -84,9 +31,16 @@ const FORMER_GATE_KEYS: [&str; 10] = [
     "compile_cost",
 ];
 
+/// Returns the known keys, by table. The commented file has them all.
 pub fn keys() -> impl Iterator<Item = (&'static str, Vec<&'static str>)> {
-    let gate = (GATE, LIMITS.iter().map(|limit| limit.key).collect());
-    KEYS.iter().map(|(table, keys)| (*table, keys.to_vec())).chain([gate])
+    let tables = COMMENTED.split("\n[").skip(1).filter_map(|table| table.split_once(']'));
+    tables.map(|(table, text)| (table, settings_in(text).map(|(key, _)| key).collect()))
+}
+
+/// Returns the keys and the values in a part of the commented file.
+pub fn settings_in(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    let settings = text.lines().filter_map(|line| line.strip_prefix("# ")?.split_once(" = "));
+    settings.filter(|(key, _)| !key.contains(' '))
 }
 
 fn standard(name: &str) -> &str {

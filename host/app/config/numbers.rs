@@ -5,6 +5,7 @@ use std::ops::Range;
 use compute_base::quantity;
 use toml::de::{DeTable, DeValue};
 
+use super::keys::settings_in;
 use super::{COMMENTED, ConfigProblem};
 
 /// A number of a token's table, which the commented file does not have.
@@ -52,10 +53,9 @@ fn collect(
 
 /// Returns whether the value of `key` is a number. The commented file has a value for each key.
 fn is_number(key: &str) -> bool {
-    let value =
-        |line: &'static str| line.strip_prefix("# ")?.strip_prefix(key)?.strip_prefix(" = ");
     let is_digit = |value: &str| value.starts_with(|c: char| c.is_ascii_digit());
-    key == REQUESTS_PER_SECOND || COMMENTED.lines().filter_map(value).any(is_digit)
+    key == REQUESTS_PER_SECOND
+        || settings_in(COMMENTED).any(|(known, value)| known == key && is_digit(value))
 }
 
 #[cfg(test)]
