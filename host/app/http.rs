@@ -81,8 +81,6 @@ pub struct AppState {
     pub reserve: Reserve,
     pools: ServicePools,
     usage: page::UsageCache,
-    /// Adds a customer to the config, and returns the secret; `None` unless the node serves.
-    pub invite: Option<Arc<InviteCustomer>>,
     /// `None` unless the node serves.
     pub(crate) tokens: Option<Arc<dyn TokenRegistry>>,
     /// Locked during a flush that the web UI has started.
@@ -90,13 +88,11 @@ pub struct AppState {
     started: Instant,
 }
 
-pub type InviteCustomer = dyn Fn(&str) -> anyhow::Result<String> + Send + Sync;
-
 impl AppState {
     /// `stopping` is true when the node is to shut down.
-    pub fn new(services: Services, stopping: watch::Receiver<bool>) -> Self {
+    pub fn new(services: Services, metrics: Metrics, stopping: watch::Receiver<bool>) -> Self {
         let Services { node, courier, queues, prices, market, judge, spool } = services;
-        let metrics = Arc::new(Metrics::new(system_clock()));
+        let metrics = Arc::new(metrics);
         let counts = metrics.clone();
         let (modules, limit) = (node.runner.modules().clone(), LineLimit::default());
         node.runner.observe(move |observation| {
@@ -145,7 +141,6 @@ impl AppState {
             reserve: node.reserve,
             pools,
             usage: page::UsageCache::default(),
-            invite: None,
             tokens: None,
             page_flush: Arc::default(),
             started: Instant::now(),

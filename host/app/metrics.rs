@@ -4,11 +4,12 @@
 mod table;
 mod scrape;
 
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use compute_interface::metrics::{HttpMetrics, register_counter, register_gauge};
 pub use compute_interface::metrics::{MetricFamily, MetricKind};
+use compute_interface::tls::Tls;
 use compute_tasks::metrics::SliceMetrics;
 use prometheus::{Encoder as _, Registry, TextEncoder};
 
@@ -38,8 +39,9 @@ pub struct Metrics {
     registry: Registry,
     pub slices: SliceMetrics,
     pub http: Arc<HttpMetrics>,
-    log_dropped: OnceLock<Box<dyn Fn() -> u64 + Send + Sync>>,
-    certificate_end: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
+    /// Returns the number of dropped log lines.
+    log_dropped: Box<dyn Fn() -> u64 + Send + Sync>,
+    tls: Option<Tls>,
 }
 
 impl Metrics {
@@ -48,30 +50,20 @@ impl Metrics {
     ///
     /// # Panics
     /// If Prometheus rejects an entry of the table; a test builds all of them.
-    pub fn new(start_ms: u64) -> Self {
+    pub fn new(
+        start_ms: u64,
+        log_dropped: impl Fn() -> u64 + Send + Sync + 'static,
+        tls: Option<Tls>,
+    ) -> Self {
         let registry = Registry::new();
         Self {
             start_ms,
             slices: SliceMetrics::new(&registry),
             http: Arc::new(HttpMetrics::new(&registry)),
-            log_dropped: OnceLock::new(),
-            certificate_end: OnceLock::new(),
+            log_dropped: Box::new(log_dropped),
+            tls,
             registry,
         }
-    }
-
-    /// Adds a metric of the dropped log lines; `count` returns their number.
-    pub fn observe_dropped_lines(&self, count: impl Fn() -> u64 + Send + Sync + 'static) {
-        let _ = self.log_dropped.set(Box::new(count));
-    }
-
-    /// Adds a metric of the TLS certificate; `end_seconds` returns the time at which it expires, in
-    /// seconds since 1970.
-    pub fn observe_certificate(
-        &self,
-        end_seconds: impl Fn() -> Option<u64> + Send + Sync + 'static,
-    ) {
-        let _ = self.certificate_end.set(Box::new(end_seconds));
     }
 
     /// Returns the text for a scrape. Reads the stores, so call it where blocking is allowed.
@@ -90,14 +82,13 @@ impl Metrics {
 
     /// Adds the figures that are read at each scrape.
     fn read(&self, registry: &Registry) {
-        let log_dropped = self.log_dropped.get().map_or(0, |count| count());
-        register_counter(registry, &table::LOG_DROPPED, [(&[], log_dropped)]);
+        register_counter(registry, &table::LOG_DROPPED, [(&[], (self.log_dropped)())]);
         register_gauge(
             registry,
             &table::START,
             [(&[], Duration::from_millis(self.start_ms).as_secs_f64())],
         );
-        if let Some(end) = self.certificate_end.get().and_then(|end| end()) {
+        if let Some(end) = self.tls.as_ref().and_then(Tls::certificate_end_seconds) {
             register_gauge(registry, &table::CERTIFICATE_END, [(&[], end as f64)]);
         }
         register_gauge(registry, &table::BUILD, [(&[env!("CARGO_PKG_VERSION")], 1.0)]);

@@ -25,34 +25,24 @@ Exit codes: 0 the node accepts work, 1 it does not, or no node serves, 2 an erro
 /// Asks the running node whether it accepts work. Never opens the data directory itself: a node
 /// that starts meanwhile needs it.
 pub fn health(data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let runtime = runtime()?;
-    let answer = runtime.block_on(async {
-        let probe = async {
-            match <NodeClient>::running(&data_dir.state()).await? {
-                Some(node) => {
-                    let request = Request::get("/readyz").body(Body::empty())?;
-                    match node.send(request).await {
-                        Ok(_) => Ok(Some(Ok(()))),
-                        Err(ApiError::Refused(problem)) => Ok(Some(Err(problem.detail))),
-                        Err(error) => Err(error.into()),
-                    }
-                }
-                None => anyhow::Ok(None),
-            }
+    let probe = async {
+        let Some(node) = <NodeClient>::running(&data_dir.state()).await? else {
+            return Ok((ExitStatus::No, format!("no node serves `{}`", data_dir.path().display())));
         };
-        tokio::time::timeout(RESPONSE_WAIT_MAX, probe).await
-    });
-    let (end, line) = match answer {
-        Ok(answer) => match answer? {
-            Some(Ok(())) => (ExitStatus::Done, "ready".to_owned()),
-            Some(Err(detail)) => (ExitStatus::No, format!("not ready: {detail}")),
-            None => (ExitStatus::No, format!("no node serves `{}`", data_dir.path().display())),
-        },
-        Err(_) => {
-            let seconds = RESPONSE_WAIT_MAX.as_secs();
-            (ExitStatus::No, format!("not ready: the node has not responded for {seconds} s"))
+        match node.send(Request::get("/readyz").body(Body::empty())?).await {
+            Ok(_) => anyhow::Ok((ExitStatus::Done, "ready".to_owned())),
+            Err(ApiError::Refused(problem)) => {
+                Ok((ExitStatus::No, format!("not ready: {}", problem.detail)))
+            }
+            Err(error) => Err(error.into()),
         }
     };
+    let answer =
+        runtime()?.block_on(async { tokio::time::timeout(RESPONSE_WAIT_MAX, probe).await });
+    let (end, line) = answer.unwrap_or_else(|_| {
+        let seconds = RESPONSE_WAIT_MAX.as_secs();
+        Ok((ExitStatus::No, format!("not ready: the node has not responded for {seconds} s")))
+    })?;
     print(format!("{}\n", super::printable(&line)).as_bytes())?;
     Ok(end)
 }

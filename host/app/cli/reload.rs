@@ -124,17 +124,6 @@ impl Reload {
         Router::new().route(ReloadAccess::PATH, post(reload)).route(RevokeToken::PATH, post(revoke))
     }
 
-    /// Adds a customer, and returns the secret of its token.
-    pub fn invite(&self, name: &str) -> anyhow::Result<String> {
-        anyhow::ensure!(
-            !self.data_dir.read_config()?.tokens.is_empty(),
-            "the first token would lock you out; create your own first: `node token new me \
-            --permission admin --save`"
-        );
-        let secret = self.data_dir.add_customer(name, TokenHolder::New)?;
-        self.execute().map(|_| secret)
-    }
-
     /// Returns the address for clients, with a placeholder for what only the owner knows.
     fn url(&self) -> String {
         let scheme = if self.tls.is_some() { "https" } else { "http" };
@@ -208,6 +197,16 @@ impl Reload {
 impl TokenRegistry for Reload {
     fn list(&self) -> anyhow::Result<Vec<(String, TokenEntry)>> {
         Ok(self.data_dir.read_config()?.tokens.into_iter().collect())
+    }
+
+    fn invite(&self, name: &str) -> anyhow::Result<String> {
+        anyhow::ensure!(
+            !self.data_dir.read_config()?.tokens.is_empty(),
+            "the first token would lock you out; create your own first: `node token new me \
+            --permission admin --save`"
+        );
+        let secret = self.data_dir.add_customer(name, TokenHolder::New)?;
+        self.execute().map(|_| secret)
     }
 
     fn revoke(&self, name: &str) -> anyhow::Result<()> {

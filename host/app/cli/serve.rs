@@ -39,6 +39,7 @@ use super::reload::{AccessSettings, Reload, StartSettings};
 use super::{ExitStatus, courier_url};
 use crate::config::GuestPriority;
 use crate::http::AppState;
+use crate::metrics::Metrics;
 use crate::node::DataDir;
 use crate::service::{self, CourierListener, Listeners};
 
@@ -217,16 +218,13 @@ fn serve_and_log(
     let tls = access.certificate.map(Tls::new).transpose()?;
     let (stop, stopping) = watch::channel(false);
     let signer = services.node.signer.clone();
-    let mut state = AppState::new(services, stopping);
+    let metrics = Metrics::new(system_clock(), log.dropped(), tls.clone());
+    let mut state = AppState::new(services, metrics, stopping);
     if let Some(access) = &cluster {
         let parts = coordinator_parts(&state, signer.clone(), data_dir)?;
         let cluster = runtime.block_on(Coordinator::connect(access, parts))?;
         state.slices.runner.set_cluster(cluster.clone());
         state.cluster = Some(cluster);
-    }
-    state.metrics.observe_dropped_lines(log.dropped());
-    if let Some(tls) = tls.clone() {
-        state.metrics.observe_certificate(move || tls.certificate_end_seconds());
     }
     let end = runtime.block_on(async {
         let network = listen_at(&addresses)?;
@@ -266,8 +264,6 @@ fn serve_and_log(
             ListenerConfig { tls: tls.map(|tls| tls.acceptor), connections_max, addresses };
         tell_manager(&[NotifyState::Ready]);
         state.tokens = Some(reload.clone());
-        let inviting = reload.clone();
-        state.invite = Some(Arc::new(move |name| inviting.invite(name)));
         let reload = reload.route().merge(courier_url::route(for_peers));
         let listeners = Listeners { network, config, authenticator, courier, socket, reload };
         service::serve(state, listeners).await?;

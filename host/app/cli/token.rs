@@ -204,7 +204,7 @@ fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
         let mut line = format!("{name:16}  {}", permissions.join(","));
         line.extend(entry.account.as_ref().map(|account| format!("  account {account}")));
         let validity = entry.expires.map(|expiry| match expiry.has_passed() {
-            true if expiry == TokenEntry::REVOKED => "revoked".to_owned(),
+            true if expiry == Expiry::REVOKED => "revoked".to_owned(),
             true => format!("expired {expiry}"),
             false => format!("expires {expiry}"),
         });

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 
 use super::ExitStatus;
 use super::serve::listen_at;
-use super::serve::log::{self, Log, LogFormat};
+use super::serve::log::{self, LogFormat};
 use super::serve::signals::{self, SignalEffect, Signals};
 use crate::config::GuestPriority;
 use crate::node::{DataDir, DirAccess};
@@ -69,17 +69,12 @@ pub fn work(args: &WorkArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
     let log = log::start(args.log_format).context("cannot start the thread that writes the log")?;
     #[cfg(feature = "jemalloc")]
     crate::allocator::free_in_background();
-    let end = work_and_log(args, data_dir, capacity.jobs, &log);
+    let end = work_and_log(args, data_dir, capacity.jobs);
     log.finish();
     end
 }
 
-fn work_and_log(
-    args: &WorkArgs,
-    data_dir: &DataDir,
-    jobs: usize,
-    _log: &Log,
-) -> anyhow::Result<ExitStatus> {
+fn work_and_log(args: &WorkArgs, data_dir: &DataDir, jobs: usize) -> anyhow::Result<ExitStatus> {
     let access = ClusterAccess::read(&args.join)?;
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(RUNTIME_THREADS)

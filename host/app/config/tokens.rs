@@ -57,8 +57,6 @@ fn read_expiry<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Expiry>, D::
 }
 
 impl TokenEntry {
-    pub const REVOKED: Expiry = Expiry::REVOKED;
-
     pub fn new(hash: Digest, permissions: BTreeSet<Permission>) -> Self {
         let (requests_per_second, policy) = (requests_per_second(), PolicyChoice::default());
         Self { hash, permissions, requests_per_second, policy, account: None, expires: None }

@@ -90,7 +90,7 @@ impl DataDir {
             let path = self.revoked().join(token.hash.to_string());
             let has_expired = token.expires.is_some_and(Expiry::has_passed);
             if !has_expired && if_exists(path.symlink_metadata())?.is_some() {
-                token.expires = Some(TokenEntry::REVOKED);
+                token.expires = Some(Expiry::REVOKED);
             }
         }
         Ok(())

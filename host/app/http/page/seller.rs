@@ -20,6 +20,7 @@ use super::accounts::AccountReader;
 use super::buyer::name;
 use super::money::{exact_control, money, tile};
 use super::navigation::UiPage;
+use super::tokens::registry;
 use super::usage::{AccountUsage, DAYS};
 use crate::http::AppState;
 
@@ -39,13 +40,13 @@ pub async fn invite(
 ) -> Result<Json<Value>, HttpProblem> {
     caller.require(Permission::Admin)?;
     let stores = state.token_data();
-    let invite = state.invite.ok_or_else(|| HttpProblem::internal("this node does not serve"))?;
+    let tokens = registry(&state)?;
     let key = state.market.signer.public();
     let invited = state.pools.on_disk(&caller.tenant, move || {
         let url = RemoteRecord::new(&url, key)?.url;
         let name = name.trim();
         stores.data_of(&name.parse()?)?.check_new_customer(name)?;
-        let link = Invitation { url, key, token: invite(name)? }.link(Invitee::Customer);
+        let link = Invitation { url, key, token: tokens.invite(name)? }.link(Invitee::Customer);
         anyhow::Ok(json!({ "link": link }))
     });
     invited.await?.map(Json).map_err(|error| HttpProblem::malformed(format!("{error:#}")))

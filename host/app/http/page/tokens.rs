@@ -21,11 +21,13 @@ use crate::http::AppState;
 /// The tokens of a serving node.
 pub trait TokenRegistry: Send + Sync {
     fn list(&self) -> anyhow::Result<Vec<(String, TokenEntry)>>;
+    /// Adds a customer, and returns the secret of its token.
+    fn invite(&self, name: &str) -> anyhow::Result<String>;
     /// Revokes a token at once and permanently.
     fn revoke(&self, name: &str) -> anyhow::Result<()>;
 }
 
-fn registry(state: &AppState) -> Result<Arc<dyn TokenRegistry>, HttpProblem> {
+pub fn registry(state: &AppState) -> Result<Arc<dyn TokenRegistry>, HttpProblem> {
     state.tokens.clone().ok_or_else(|| HttpProblem::internal("this node does not serve"))
 }
 
@@ -49,7 +51,7 @@ fn row(name: &str, entry: &TokenEntry, caller: &Caller) -> [Markup; 5] {
     let permissions: Vec<&str> = entry.permissions.iter().map(|one| one.name()).collect();
     let validity = match entry.expires {
         None => html! { "unlimited" },
-        Some(TokenEntry::REVOKED) => html! { span .badge.bad { "revoked" } },
+        Some(Expiry::REVOKED) => html! { span .badge.bad { "revoked" } },
         Some(end) if end.has_passed() => html! { span .bad { "expired " (end) } },
         Some(end) => html! { "until " (end) },
     };
