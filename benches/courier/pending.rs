@@ -98,7 +98,7 @@ fn make(store: &Path, receipts: u64) {
                         version: None,
                         increment: None,
                     };
-                    store.submit(bundle, &receipt).unwrap();
+                    store.submit(bundle, &receipt, None).unwrap();
                 }
             });
         }

@@ -78,14 +78,8 @@ struct AttemptFailure {
 
 impl AttemptFailure {
     /// Creates a failure that ends the attempts for this receipt.
-    const fn of_receipt(error: String) -> Self {
-        Self {
-            error,
-            is_permanent: true,
-            is_invalid_acknowledgement: false,
-            retry_after: None,
-            scope: FailureScope::Receipt,
-        }
+    fn of_receipt(error: String) -> Self {
+        Self { is_permanent: true, scope: FailureScope::Receipt, ..Self::of_destination(error) }
     }
 
     const fn of_destination(error: String) -> Self {
@@ -324,7 +318,8 @@ impl Courier {
         to: &Peer,
         breaker: Option<&BreakerRecord>,
     ) -> Result<Option<u64>, CourierError> {
-        let credit = self.settings.credit(&receipt.bundle, reply.acknowledgement.delivery().hops);
+        let credit =
+            self.settings.credit(receipt.bundle.bytes, reply.acknowledgement.delivery().hops);
         let credited = self.store.acknowledge(reply, credit, self.now_ms(), breaker)?;
         self.bind_earlier(receipt, to)?;
         Ok(credited)

@@ -22,8 +22,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, bail};
 use compute_interface::client::{BlockingClient, NodeClient};
+use compute_interface::figures::count;
 use compute_interface::terminal::{ExitStatus, interrupted, print, print_one};
-use indicatif::HumanCount;
 use serde_json::json;
 use tokio::runtime::Runtime;
 use tokio::sync::Notify;
@@ -241,9 +241,4 @@ fn watch_signals(runtime: &Runtime) -> Arc<AtomicBool> {
         flag.store(true, Ordering::Relaxed);
     });
     is_interrupted
-}
-
-/// Formats a number for a summary.
-fn count(number: u64) -> String {
-    HumanCount(number).to_string()
 }

@@ -53,8 +53,8 @@ pub async fn execute(
         CourierCommand::Send(arguments) => {
             let SendArguments { sender, to, expires, name, file, .. } = *arguments;
             let sender = sender.unwrap_or_else(|| Sender::of_node(&courier.public_key()));
-            let upload = courier.begin_send(sender, to, expires.map(millis))?.with_name(name);
-            reply(receive_bundle(upload.with_file(file), bundle).await?);
+            let upload = courier.begin_send(sender, to, expires.map(millis))?;
+            reply(receive_bundle(upload.with_file(name, file), bundle).await?);
         }
         CourierCommand::Onward { id, to } => relay(courier, id, to, reply).await?,
         CourierCommand::BeginFolder { name, to, expires } => {

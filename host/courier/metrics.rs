@@ -71,42 +71,38 @@ impl AttemptTimes {
 impl Courier {
     /// Registers the metrics of the courier.
     pub fn read_metrics(&self, registry: &Registry) -> Result<(), CourierError> {
-        read(self, registry)
+        let tally = self.tally();
+        for (family, value) in [
+            (ATTEMPTS, tally.attempts),
+            (FAILURES, tally.failures),
+            (INVALID, tally.invalid_acknowledgements),
+            (CREDITED, tally.credited),
+            (CREDITED_BYTES, tally.credited_bytes),
+            (CREDIT, tally.credit),
+            (CONFLICTS, self.store().count_conflicts()?),
+        ] {
+            register_counter(registry, &family, [(&[], value)]);
+        }
+        register_counter(registry, &STORAGE, [(&[], self.storage_failures())]);
+        for (family, value) in [
+            (PENDING, tally.pending),
+            (PENDING_BYTES, tally.pending_bytes),
+            (DEAD, tally.dead),
+            (RECEIVED, tally.received),
+            (RECEIVED_BYTES, tally.received_bytes),
+            (UNPUBLISHED, self.store().count_unpublished()?),
+        ] {
+            register_gauge(registry, &family, [(&[], value as f64)]);
+        }
+        let destinations = self.store().destinations()?;
+        let failing = destinations.iter().filter(|(_, breaker)| breaker.failures > 0).count();
+        register_gauge(registry, &FAILING, [(&[], failing as f64)]);
+        let oldest_ms = self.store().oldest_pending_ms()?;
+        let age_ms = oldest_ms.map_or(0, |oldest_ms| self.now_ms().saturating_sub(oldest_ms));
+        register_gauge(registry, &OLDEST, [(&[], Duration::from_millis(age_ms).as_secs_f64())]);
+        register(registry, self.attempts.seconds.clone());
+        Ok(())
     }
-}
-
-fn read(courier: &Courier, registry: &Registry) -> Result<(), CourierError> {
-    let tally = courier.tally();
-    for (family, value) in [
-        (ATTEMPTS, tally.attempts),
-        (FAILURES, tally.failures),
-        (INVALID, tally.invalid_acknowledgements),
-        (CREDITED, tally.credited),
-        (CREDITED_BYTES, tally.credited_bytes),
-        (CREDIT, tally.credit),
-        (CONFLICTS, courier.store().count_conflicts()?),
-    ] {
-        register_counter(registry, &family, [(&[], value)]);
-    }
-    register_counter(registry, &STORAGE, [(&[], courier.storage_failures())]);
-    for (family, value) in [
-        (PENDING, tally.pending),
-        (PENDING_BYTES, tally.pending_bytes),
-        (DEAD, tally.dead),
-        (RECEIVED, tally.received),
-        (RECEIVED_BYTES, tally.received_bytes),
-        (UNPUBLISHED, courier.store().count_unpublished()?),
-    ] {
-        register_gauge(registry, &family, [(&[], value as f64)]);
-    }
-    let destinations = courier.store().destinations()?;
-    let failing = destinations.iter().filter(|(_, breaker)| breaker.failures > 0).count();
-    register_gauge(registry, &FAILING, [(&[], failing as f64)]);
-    let oldest_ms = courier.store().oldest_pending_ms()?;
-    let age_ms = oldest_ms.map_or(0, |oldest_ms| courier.now_ms().saturating_sub(oldest_ms));
-    register_gauge(registry, &OLDEST, [(&[], Duration::from_millis(age_ms).as_secs_f64())]);
-    register(registry, courier.attempts.seconds.clone());
-    Ok(())
 }
 
 #[cfg(test)]

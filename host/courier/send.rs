@@ -134,7 +134,7 @@ impl Courier {
         };
         let upload = self.begin(received.sender.clone(), Some(to), received.hops, expires_ms)?;
         let file = SentFile { attributes: received.attributes(), ..SentFile::default() };
-        Ok(upload.with_name(received.name.clone()).with_file(file))
+        Ok(upload.with_file(received.name.clone(), file))
     }
 
     fn begin(
@@ -231,13 +231,9 @@ impl Courier {
 }
 
 impl BundleUpload {
-    /// Sets the name of the bundle's file.
-    pub fn with_name(self, name: Option<BundleName>) -> Self {
-        Self { name, ..self }
-    }
-
-    pub fn with_file(self, file: SentFile) -> Self {
-        Self { file, ..self }
+    /// Sets the name of the bundle's file, and what else is known of it.
+    pub fn with_file(self, name: Option<BundleName>, file: SentFile) -> Self {
+        Self { name, file, ..self }
     }
 
     /// Applies the lower quota of tokens.
@@ -301,7 +297,7 @@ impl BundleUpload {
         let repeats_folder = folder.map_or(Ok(false), |version| courier.was_sent(&version))?;
         let repeated = courier.identify(&mut receipt, file.again)?;
         courier.note_in_folder(&receipt)?;
-        let submitted = courier.store.submit_as(finished, &receipt, repeated)?;
+        let submitted = courier.store.submit(finished, &receipt, repeated)?;
         let repeated = match submitted {
             SubmitResult::Known(_) if file.again => {
                 courier.store.forget_repeated(&receipt.id)?;

@@ -7,7 +7,6 @@ use compute_folders::attributes::PrivateAccess;
 use serde::Deserialize;
 
 use crate::key::KeyName;
-use crate::proof::Blob;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1_000;
 
@@ -58,11 +57,7 @@ impl Settings {
 
     /// Returns the credit for carrying a bundle: the bytes times the rate per mebibyte, rounded
     /// down, plus the hops times the rate per hop.
-    pub fn credit(&self, bundle: &Blob, hops: u8) -> u64 {
-        self.credit_of_length(bundle.bytes, hops)
-    }
-
-    pub(crate) fn credit_of_length(&self, bytes: u64, hops: u8) -> u64 {
+    pub fn credit(&self, bytes: u64, hops: u8) -> u64 {
         let by_bytes = u128::from(bytes) * u128::from(self.credit_per_mib) / (1 << 20);
         let by_hops = u128::from(hops) * u128::from(self.credit_per_hop);
         u64::try_from(by_bytes + by_hops).unwrap_or(u64::MAX)
@@ -93,13 +88,12 @@ impl Default for Settings {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::digest::Digest;
 
     #[test]
     fn credit_is_for_bytes_and_hops() {
         let of = |bytes, hops, credit_per_mib, credit_per_hop| {
             let settings = Settings { credit_per_mib, credit_per_hop, ..Settings::default() };
-            settings.credit(&Blob { blake3: Digest::of(b""), bytes }, hops)
+            settings.credit(bytes, hops)
         };
         assert_eq!(of(0, 1, 1_000, 0), 0);
         assert_eq!(of(0, 3, 1_000, 7), 21);

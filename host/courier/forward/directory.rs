@@ -165,17 +165,18 @@ fn copy(path: &Path, content: BundleContent, bundle: Blob, mode: u32) -> Result<
     while let Some(piece) = checked.next()? {
         file.write_all(&piece).map_err(ReadFault::Io)?;
     }
-    persist(file, path).map_err(ReadFault::Io)
+    private_file::persist_durably(file, path).map_err(ReadFault::Io)
 }
 
 fn write(path: &Path, bytes: &[u8]) -> io::Result<()> {
     let mut file = temporary(path, PUBLIC_MODE)?;
     file.write_all(bytes)?;
-    persist(file, path)
+    private_file::persist_durably(file, path)
 }
 
 /// Creates the file under its temporary name. Replaces what is left from an export that ended when
-/// the medium was removed: otherwise such files would fill the medium.
+/// the medium was removed: otherwise such files would fill the medium. The later rename replaces an
+/// existing file; a symbolic link is replaced and not followed.
 fn temporary(path: &Path, mode: u32) -> io::Result<tempfile::NamedTempFile> {
     let (Some(directory), Some(name)) = (path.parent(), path.file_name()) else {
         return Err(io::ErrorKind::NotFound.into());
@@ -193,14 +194,6 @@ fn part_of(path: &Path) -> PathBuf {
     let mut part = path.as_os_str().to_owned();
     part.push(PART);
     part.into()
-}
-
-/// Renames the file when it is on disk. Replaces an existing file; a symbolic link is replaced and
-/// not followed.
-fn persist(file: tempfile::NamedTempFile, path: &Path) -> io::Result<()> {
-    file.as_file().sync_all()?;
-    file.persist(path)?;
-    private_file::sync_directory_of(path)
 }
 
 /// Reason why a file in a directory is not used.

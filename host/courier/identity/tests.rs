@@ -238,7 +238,7 @@ impl PromiseModel {
         let upload =
             self.carrier.courier().begin_send(sender.to_string().parse().unwrap(), to, None);
         let file = SentFile { attributes, ..SentFile::default() };
-        let mut upload = upload.unwrap().with_name(name.parse().ok()).with_file(file);
+        let mut upload = upload.unwrap().with_file(name.parse().ok(), file);
         upload.write(&bytes).unwrap();
         let sent = upload.finish().unwrap();
 

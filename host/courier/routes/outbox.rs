@@ -150,10 +150,10 @@ pub async fn send(
     let (_request, mut memory) = (pools.runs.reserve(&tenant, 1)?, pools.memory_of(&tenant)?);
     let (order, settings) = (market.order_of(&tenant), courier.settings().clone());
     let begin = move || courier.begin_send(sender, Some(to), expires_in_ms.or(Some(longest_ms)));
-    let upload = pools.on_disk(&tenant, begin).await??.with_name(name).with_file(file).of_token();
+    let upload = pools.on_disk(&tenant, begin).await??.with_file(name, file).of_token();
     let upload = TokenUpload { upload, pools, tenant, bytes: 0, shares: Vec::new() };
     let finish = move |staged: TokenUpload| {
-        let credit = settings.credit_of_length(staged.bytes, 1);
+        let credit = settings.credit(staged.bytes, 1);
         let covered = order.map_or(Ok(()), |order| order.check_reward(credit));
         covered.map_err(|error| HttpProblem::from(&error))?;
         Ok(Json(CourierEvent::from(staged.upload.finish()?).into()))

@@ -26,7 +26,7 @@ pub use self::segment::{ArchiveOffset, ArchivedAck};
 use self::segment::{ENTRY_BYTES_MAX, HEAD_BYTES, Segment};
 use super::CourierStoreError;
 use crate::base::private_file;
-use crate::storage::StorageError;
+use crate::storage::{StorageError, if_exists};
 use crate::wire::{IdPrefix, ReceiptId};
 
 /// Size at which a segment is full, in bytes: a quarter of a million acknowledgements, with an
@@ -375,10 +375,8 @@ fn truncate_after(end: ArchiveOffset, directory: &Path) -> Result<Segment, Couri
     for path in later.iter().map(|number| Segment::path(directory, *number)) {
         std::fs::remove_file(&path).map_err(CourierStoreError::at(&path))?;
     }
-    match std::fs::remove_file(ArchiveIndex::path(directory, end.segment)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-        removed => removed.map_err(CourierStoreError::at(directory))?,
-    }
+    let index = ArchiveIndex::path(directory, end.segment);
+    if_exists(std::fs::remove_file(index)).map_err(CourierStoreError::at(directory))?;
     let truncated = segment.file.set_len(end.offset).and_then(|()| segment.file.sync_all());
     truncated
         .and_then(|()| private_file::sync_directory_of(&path))

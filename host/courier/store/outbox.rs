@@ -47,20 +47,13 @@ pub struct FailedAttempt {
 }
 
 impl CourierStore {
-    /// Adds a receipt and its bundle's bytes. Returns when both are on disk.
+    /// Adds a receipt and its bundle's bytes. Returns when both are on disk. The receipt may repeat
+    /// an acknowledged one.
     pub fn submit(
         &self,
         bundle: WrittenFile,
         receipt: &Receipt,
-    ) -> Result<SubmitResult, CourierStoreError> {
-        self.submit_as(bundle, receipt, None)
-    }
 
-    /// Does the same for a receipt that may repeat an acknowledged one.
-    pub(crate) fn submit_as(
-        &self,
-        bundle: WrittenFile,
-        receipt: &Receipt,
         repeated: Option<ReceiptId>,
     ) -> Result<SubmitResult, CourierStoreError> {
         let _no_gc = self.bundle_gc.read();

@@ -155,7 +155,7 @@ impl StoreModel {
         // Few different bundles, so that several receipts need the same one.
         let bundle = [b'a' + random.below(6) as u8; 10];
         let new = receipt(&bundle, random.below(8), now_ms);
-        let submitted = store.submit(staged(store, &bundle), &new).unwrap();
+        let submitted = store.submit(staged(store, &bundle), &new, None).unwrap();
         match submitted {
             SubmitResult::New => {
                 assert!(!self.credited.contains_key(&new.id));
@@ -268,7 +268,10 @@ fn a_bundle_is_removed_with_the_last_receipt_that_needs_it() {
     let store = CourierStore::open(directory.path()).unwrap();
     let receipts = [1, 2, 3].map(|sender| receipt(b"bundle", sender, 1_000));
     for receipt in &receipts {
-        assert_eq!(store.submit(staged(&store, b"bundle"), receipt).unwrap(), SubmitResult::New);
+        assert_eq!(
+            store.submit(staged(&store, b"bundle"), receipt, None).unwrap(),
+            SubmitResult::New
+        );
     }
     let path = store.bundles.path(&receipts[0].bundle.blake3);
     store.drop_receipt(&receipts[0].id).unwrap();
@@ -296,7 +299,7 @@ fn a_receipt_in_a_sealed_segment_is_credited_once() {
     let directory = tempfile::tempdir().unwrap();
     let store = CourierStore::open(directory.path()).unwrap();
     let credited = receipt(b"bundle", 1, 1_000);
-    store.submit(staged(&store, b"bundle"), &credited).unwrap();
+    store.submit(staged(&store, b"bundle"), &credited, None).unwrap();
     assert!(
         store.acknowledge(&acknowledgement(&credited).into(), 5, 2_000, None).unwrap().is_some()
     );
@@ -308,7 +311,7 @@ fn a_receipt_in_a_sealed_segment_is_credited_once() {
     }
     assert_eq!(store.database.prefixed(&[keys::LEDGER]).count(), 0);
     assert_eq!(store.credit(&credited.id).unwrap().map(|credit| credit.credit), Some(5));
-    let again = store.submit(staged(&store, b"bundle"), &credited).unwrap();
+    let again = store.submit(staged(&store, b"bundle"), &credited, None).unwrap();
     assert!(matches!(
         again,
         SubmitResult::Credited(Credit {

@@ -178,8 +178,7 @@ impl FolderModel {
             ensure!(steps.next().is_some(), "killed");
             let upload = courier.begin_send("me".parse()?, SIDES[1].parse().ok(), None)?;
             let file = SentFile { increment: Some(span), ..SentFile::default() };
-            let (mut upload, mut bytes) =
-                (upload.with_name(Some(name.clone())).with_file(file), vec![]);
+            let (mut upload, mut bytes) = (upload.with_file(Some(name.clone()), file), vec![]);
             assert!(increment.read_to_end(&mut bytes)? <= 64 << 10);
             upload.write(&bytes)?;
             upload.finish()?;

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 
 use super::Damage;
 use crate::base::private_file;
-use crate::storage::RecordLog;
+use crate::storage::{RecordLog, if_exists};
 use crate::store::CourierStoreError;
 use crate::wire::ReceiptId;
 
@@ -72,12 +72,8 @@ impl ArchiveIndex {
     pub fn open(directory: &Path, segment: u32) -> Result<Self, CourierStoreError> {
         let (path, framing) = (Self::path(directory, segment), framing(segment));
         let at = CourierStoreError::at(&path);
-        let file = match private_file::open(&path, OpenOptions::new().read(true)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                return Err(damaged(&path, 0, "it is missing"));
-            }
-            file => file.map_err(at)?,
-        };
+        let file = if_exists(private_file::open(&path, OpenOptions::new().read(true)));
+        let file = file.map_err(at)?.ok_or_else(|| damaged(&path, 0, "it is missing"))?;
         let mut head = [0; BLOCKS_AT as usize];
         match file.read_exact_at(&mut head, 0) {
             Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {}

@@ -11,7 +11,7 @@ fn a_database_that_has_lost_its_latest_changes_is_not_opened() {
     let path = directory.path().join("courier");
     let submit = |sender| {
         let store = CourierStore::open(&path).unwrap();
-        store.submit(staged(&store, b"bundle"), &receipt(b"bundle", sender, 1_000)).unwrap();
+        store.submit(staged(&store, b"bundle"), &receipt(b"bundle", sender, 1_000), None).unwrap();
     };
     submit(1);
     std::fs::create_dir(&copy).unwrap();
@@ -42,7 +42,7 @@ fn an_interrupted_rebuild_is_not_taken_for_a_whole_one() {
     let store = CourierStore::open(directory.path()).unwrap();
     let submit = |sender: u64| {
         let bundle = sender.to_le_bytes();
-        store.submit(staged(&store, &bundle), &receipt(&bundle, sender, 1_000)).unwrap();
+        store.submit(staged(&store, &bundle), &receipt(&bundle, sender, 1_000), None).unwrap();
         store.bundles.sidecar_path(&Digest::of(&bundle))
     };
     let last = (0..9).map(submit).max().unwrap();
@@ -66,7 +66,9 @@ fn fsck_detects_a_missing_record_or_index_entry() {
         let directory = tempfile::tempdir().unwrap();
         let store = CourierStore::open(directory.path()).unwrap();
         for sender in 0..5 {
-            store.submit(staged(&store, b"bundle"), &receipt(b"bundle", sender, 1_000)).unwrap();
+            store
+                .submit(staged(&store, b"bundle"), &receipt(b"bundle", sender, 1_000), None)
+                .unwrap();
         }
         store.check_records(|| false).unwrap();
         let (key, _) = store.database.prefixed(&[lost]).next().unwrap().unwrap();
@@ -95,7 +97,7 @@ fn a_check_during_changes_finds_only_real_losses() {
     let add = |sender: u64| {
         let bundle = sender.to_le_bytes();
         let new = receipt(&bundle, sender, 1_000 + sender);
-        store.submit(staged(&store, &bundle), &new).unwrap();
+        store.submit(staged(&store, &bundle), &new, None).unwrap();
         new
     };
     // More records than one group of the scan, of either kind.

@@ -10,7 +10,8 @@ fn a_store_continues_after_a_disk_failure() {
     let path = directory.path().join("courier");
     let store = CourierStore::open(&path).unwrap();
     let new = |sender: u64| receipt(&sender.to_le_bytes(), sender, 1_000 + sender);
-    let submit = |sender: u64| store.submit(staged(&store, &sender.to_le_bytes()), &new(sender));
+    let submit =
+        |sender: u64| store.submit(staged(&store, &sender.to_le_bytes()), &new(sender), None);
     let failing = |change: &dyn Fn() -> bool| {
         store.database.break_sync();
         assert!(!change() && store.database.check().is_err());

@@ -9,7 +9,9 @@ use std::path::{Path, PathBuf};
 
 use compute_base::digest::Digest;
 use compute_base::private_file;
-use compute_base::storage::{Database, StagedFile, StagingDirectory, StorageError, digest_of};
+use compute_base::storage::{
+    Database, StagedFile, StagingDirectory, StorageError, digest_of, if_exists,
+};
 use compute_jobs::job::{ASSETS_MAX, Asset, RunSettings, Slice, SliceError};
 use compute_proof::Blob;
 use compute_sandbox::EncodedWorld;
@@ -147,12 +149,8 @@ impl StoredBlob {
             BlobLocation::File => {
                 let path = path(files, id, prefix);
                 let at = TaskStoreError::at(&path);
-                let mut file = match private_file::open(&path, OpenOptions::new().read(true)) {
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                        return Err(damaged(&path));
-                    }
-                    file => file.map_err(at)?,
-                };
+                let file = if_exists(private_file::open(&path, OpenOptions::new().read(true)));
+                let mut file = file.map_err(at)?.ok_or_else(|| damaged(&path))?;
                 let Blob { blake3, bytes } = self.blob;
                 if file.metadata().map_err(at)?.len() != bytes
                     || digest_of(&mut file).map_err(at)? != blake3
@@ -343,13 +341,9 @@ fn path(files: &Path, id: &TaskId, prefix: u8) -> PathBuf {
 pub fn files_in(
     files: &Path,
 ) -> Result<impl Iterator<Item = (TaskId, u8)> + use<>, TaskStoreError> {
-    let entries = match std::fs::read_dir(files) {
-        Ok(entries) => {
-            entries.collect::<io::Result<Vec<_>>>().map_err(TaskStoreError::at(files))?
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-        Err(cause) => return Err(TaskStoreError::at(files)(cause)),
-    };
+    let at = TaskStoreError::at(files);
+    let entries = if_exists(std::fs::read_dir(files)).map_err(at)?.into_iter().flatten();
+    let entries = entries.collect::<io::Result<Vec<_>>>().map_err(at)?;
     let known = |entry: std::fs::DirEntry| {
         let name = entry.file_name().into_string().ok()?;
         let (id, extension) = name.split_once('.')?;
@@ -372,12 +366,7 @@ pub fn remove_but(
 /// Removes files of a task. Missing files are no error.
 pub fn remove(files: &Path, id: &TaskId, what: &[u8]) -> Result<(), TaskStoreError> {
     for path in what.iter().map(|prefix| path(files, id, *prefix)) {
-        match std::fs::remove_file(&path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                return Err(TaskStoreError::at(&path)(error));
-            }
-            _ => {}
-        }
+        if_exists(std::fs::remove_file(&path)).map_err(TaskStoreError::at(&path))?;
     }
     Ok(())
 }
