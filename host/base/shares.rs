@@ -89,10 +89,6 @@ impl<K: Owner> Shares<K> {
         }
     }
 
-    pub const fn capacity(&self) -> u64 {
-        self.capacity
-    }
-
     /// Returns the sum over all owners.
     pub const fn reserved(&self) -> u64 {
         self.reserved

@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use compute_base::digest::Digest;
 use compute_base::node_files::NodeFiles;
-use compute_base::private_file;
-use compute_base::storage::digest_of;
+use compute_base::private_file::{self, directory_of};
+use compute_base::storage::{digest_of, if_exists};
 use compute_proof::SliceProof;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, UTIME_NOW, utimensat};
 use tempfile::{NamedTempFile, TempDir};
@@ -21,7 +21,7 @@ use super::tree::{self, UNSET_S};
 use crate::made_files::MadeFiles;
 use crate::origins::{ResultOrigin, proof_at};
 use crate::output_directory::TEMPORARY;
-use crate::used_files::{UsedFiles, directory_of};
+use crate::used_files::UsedFiles;
 
 /// A regular file at the path of a new one.
 pub struct ExistingFile<'a> {
@@ -324,10 +324,7 @@ impl NewFiles {
 
     /// Finds out what is at `path`. It is an error if `new` may not replace it.
     fn occupant(&self, path: &Path, new: Option<NewContent<'_>>) -> anyhow::Result<Occupant> {
-        let there = match fs::symlink_metadata(path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Occupant::Nothing),
-            there => there?,
-        };
+        let Some(there) = if_exists(path.symlink_metadata())? else { return Ok(Occupant::Nothing) };
         let (is_directory, remedy) = (there.is_dir(), self.remedy);
         if is_stream(path) {
             return Ok(Occupant::Stream);

@@ -11,14 +11,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use compute_base::digest::Digest;
-use compute_base::private_file;
+use compute_base::private_file::{self, directory_of};
 use compute_base::storage::digest_of;
 use compute_proof::{JSON_BYTES_MAX, SliceProof};
 use rustix::fs::FsWord;
 
 use crate::made_files::MadeFiles;
 use crate::privacy::NarrowedMode;
-use crate::used_files::directory_of;
 
 /// The file systems of cards, sticks and discs: FAT, exFAT, ISO 9660 and UDF.
 const OF_MEDIA: [FsWord; 4] = [0x4d44, 0x2011_bab0, 0x9660, 0x1501_3346];

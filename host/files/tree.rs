@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, bail, ensure};
 use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::{ArchivedData, read_up_to};
+use compute_base::storage::if_exists;
 use compute_interface::exclude::is_system_file;
 use compute_interface::exclude::is_unreadable;
 use compute_jobs::gzip::GzipReader;
@@ -306,10 +307,8 @@ impl io::Write for HashWriter {
 /// `to` is written: it is new, and gets no links. No entry gets a wider mode than `mode_max`.
 pub fn unpack(archive: &[u8], to: &Path, mode_max: u32) -> anyhow::Result<()> {
     let (new, tree) = unpack_beside(archive, to, mode_max)?;
-    match fs::rename(to, new.path().join("old")) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),
-        _ => Ok(fs::rename(tree, to)?),
-    }
+    if_exists(fs::rename(to, new.path().join("old")))?;
+    Ok(fs::rename(tree, to)?)
 }
 
 /// Unpacks like [`unpack`], but fails if `to` has any content.

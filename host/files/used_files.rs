@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::output_directory::{fold_case, is_case_sensitive};
+use compute_base::private_file::directory_of;
 
 /// Files that a command has read or written.
 pub struct UsedFiles {
@@ -59,10 +60,6 @@ impl UsedFiles {
 
 fn id_of(path: &Path) -> Option<[u64; 2]> {
     path.metadata().ok().map(|metadata| [metadata.dev(), metadata.ino()])
-}
-
-pub fn directory_of(path: &Path) -> &Path {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 #[cfg(test)]

@@ -87,6 +87,7 @@ enum PlacedCode {
     InWorkers(Program),
 }
 
+/// The modules of a runner: checks and compiles them, and keeps their code.
 pub struct Modules {
     sandbox: Arc<Sandbox>,
     compiler: Compiler,

@@ -25,7 +25,7 @@ use self::files::ModelFiles;
 pub use self::record::{ModelName, ModelRecord, ModelTask, StoredFile};
 use compute_base::digest::Digest;
 use compute_base::private_file;
-use compute_base::storage::{Reserve, StorageError};
+use compute_base::storage::{Reserve, StorageError, if_exists};
 use compute_remote::Session;
 use compute_runner::batch::StoredAssets;
 use compute_sandbox::Asset;
@@ -164,10 +164,8 @@ impl Models {
     /// Returns all models, in the order of their names.
     pub fn list(&self) -> Result<Vec<ModelRecord>, ModelsError> {
         let names = self.directory.join("names");
-        let entries = match fs::read_dir(&names) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.map_err(ModelsError::at(&names))?,
-        };
+        let entries = if_exists(fs::read_dir(&names)).map_err(ModelsError::at(&names))?;
+        let entries = entries.into_iter().flatten();
         let mut records = Vec::new();
         for entry in entries {
             let name = entry.map_err(ModelsError::at(&names))?.file_name();
@@ -217,10 +215,8 @@ impl Models {
 
     fn record(&self, name: &ModelName) -> Result<Option<ModelRecord>, ModelsError> {
         let path = self.record_path(name);
-        let text = match private_file::read(&path, RECORD_BYTES_MAX) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            text => text.map_err(ModelsError::at(&path))?,
-        };
+        let text = if_exists(private_file::read(&path, RECORD_BYTES_MAX));
+        let Some(text) = text.map_err(ModelsError::at(&path))? else { return Ok(None) };
         let record = ModelRecord::parse(&text).filter(|record| record.name == *name);
         record.map(Some).ok_or(ModelsError::Damaged { path, name: name.clone() })
     }

@@ -64,6 +64,7 @@ pub struct RunResult {
     pub(super) replay_key: Option<Digest>,
 }
 
+/// A result, and whether it was computed or cached.
 #[derive(Clone, Debug)]
 pub struct RunAnswer {
     pub result: Arc<RunResult>,

@@ -57,6 +57,7 @@ pub struct OpenedProofs {
     pub moved_aside: Option<MovedAside>,
 }
 
+/// The proofs of a node on disk, with their logs.
 pub struct ProofStore {
     database: SharedDatabase<ProofTable>,
     proofs_max: u64,

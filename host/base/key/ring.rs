@@ -25,7 +25,7 @@ use super::{
 };
 use crate::line_file::{LineFile, LineFileError};
 use crate::private_file;
-use crate::storage::RequiredFile;
+use crate::storage::{RequiredFile, if_exists};
 use crate::text;
 use crate::time::unix_ms;
 
@@ -219,10 +219,7 @@ impl Keyring {
     pub fn former(&self) -> Result<Vec<RetiredKey>, KeyError> {
         let directory = self.retired();
         let io = |cause| KeyError::Io { path: directory.clone(), cause };
-        let entries = match std::fs::read_dir(&directory) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            entries => entries.map_err(io)?,
-        };
+        let entries = if_exists(std::fs::read_dir(&directory)).map_err(io)?.into_iter().flatten();
         let mut former = Vec::new();
         for entry in entries {
             let statement = entry.map_err(io)?.path();

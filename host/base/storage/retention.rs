@@ -13,14 +13,6 @@ pub struct Amount {
 }
 
 impl Amount {
-    pub const fn entry() -> Self {
-        Self { entries: 1, bytes: 0 }
-    }
-
-    pub const fn bytes(bytes: u64) -> Self {
-        Self { entries: 0, bytes }
-    }
-
     pub const fn and(self, more: Self) -> Self {
         Self {
             entries: self.entries.saturating_add(more.entries),

@@ -6,15 +6,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use anyhow::Context as _;
+use compute_base::private_file::persist_durably;
 use tempfile::NamedTempFile;
 
 pub fn replace_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    let replace = || -> io::Result<()> {
-        let file = temporary_beside(path, bytes)?;
-        file.as_file().sync_all()?;
-        Ok(file.persist(path).map(drop)?)
-    };
-    replace().with_context(|| format!("cannot write `{}`", path.display()))
+    let replaced = temporary_beside(path, bytes).and_then(|file| persist_durably(file, path));
+    replaced.with_context(|| format!("cannot write `{}`", path.display()))
 }
 
 /// The file has the usual mode, because the users of a project may share its corpus.

@@ -3,13 +3,13 @@
 //! A job that passes keeps its guests as *reviewed*. A job with findings keeps them as *proposed*,
 //! and they become the reviewed ones once all those findings are accepted.
 
-use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
 use super::corpus_file::replace_file;
 use compute_base::node_files::read_up_to;
+use compute_base::storage::if_exists;
 use compute_compare::{
     ComparedGuest, Comparison, ComparisonReport, RecordedResults, content_digits,
 };
@@ -80,7 +80,7 @@ impl CorpusReview {
     fn keep_as_reviewed(&self, builds: &KeptBuilds) -> anyhow::Result<()> {
         replace_file(&self.corpus.join(REVIEWED), &builds.encode()?)?;
         for path in [PROPOSED, HISTORY].map(|name| self.corpus.join(name)) {
-            if_found(std::fs::remove_file(&path))
+            if_exists(std::fs::remove_file(&path))
                 .with_context(|| format!("cannot remove `{}`", path.display()))?;
         }
         Ok(())
@@ -125,16 +125,9 @@ fn read_builds(path: &Path) -> anyhow::Result<Option<KeptBuilds>> {
 }
 
 fn read_file(path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
-    if_found(read_up_to(path, FILE_BYTES_MAX)).with_context(|| unreadable(path))
+    if_exists(read_up_to(path, FILE_BYTES_MAX)).with_context(|| unreadable(path))
 }
 
 fn unreadable(path: &Path) -> String {
     format!("cannot use the builds in `{}`; restore that file, or remove it", path.display())
-}
-
-fn if_found<T>(result: io::Result<T>) -> io::Result<Option<T>> {
-    match result {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        result => result.map(Some),
-    }
 }

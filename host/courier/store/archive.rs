@@ -326,10 +326,8 @@ fn entries_before(
 /// another archive. That segment is moved aside, so that nothing is lost in either case.
 fn create_first(directory: &Path) -> Result<Segment, CourierStoreError> {
     let path = Segment::path(directory, 1);
-    let bytes = match std::fs::metadata(&path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-        metadata => metadata.map_err(CourierStoreError::at(&path))?.len(),
-    };
+    let found = if_exists(std::fs::metadata(&path)).map_err(CourierStoreError::at(&path))?;
+    let bytes = found.map_or(0, |found| found.len());
     if bytes > UNRECORDED_BYTES_MAX || segments(directory)?.last() > Some(&1) {
         return Err(CourierStoreError::ArchiveLong { path, bytes });
     }

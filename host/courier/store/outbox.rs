@@ -53,7 +53,6 @@ impl CourierStore {
         &self,
         bundle: WrittenFile,
         receipt: &Receipt,
-
         repeated: Option<ReceiptId>,
     ) -> Result<SubmitResult, CourierStoreError> {
         let _no_gc = self.bundle_gc.read();

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use super::{ModelRecord, ModelsError, StoredFile, has_file};
 use compute_base::digest::Digest;
 use compute_base::private_file;
+use compute_base::storage::if_exists;
 use compute_sandbox::Asset;
 use compute_sandbox::digest::HashThreads;
 use compute_sandbox::mapped::{check_unchanged, digest_of_file, map_private};
@@ -72,10 +73,8 @@ impl ModelFiles {
         if let Some(asset) = open.get(&file.digest) {
             return Ok(Some(asset.clone()));
         }
-        let opened = match private_file::open(&path, OpenOptions::new().read(true)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            opened => opened.map_err(ModelsError::at(&path))?,
-        };
+        let opened = if_exists(private_file::open(&path, OpenOptions::new().read(true)));
+        let Some(opened) = opened.map_err(ModelsError::at(&path))? else { return Ok(None) };
         let part = 0..opened.metadata().map_err(ModelsError::at(&path))?.len();
         // SAFETY: a file gets its name when it is complete, in a private directory. From then on it
         // is only read and removed.
