@@ -92,7 +92,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("subjects", nargs="*", metavar="SUBJECT", help=f"{', '.join(SUBJECTS)}; by default all")
     parser.add_argument("--node", type=Path, metavar="PATH", help="use this program instead of building one")
-    parser.add_argument("--earlier", type=Path, metavar="PATH", help="an earlier release, as a peer for `commands`")
+    parser.add_argument("--earlier", type=Path, metavar="PATH", help="an earlier release, as a peer for some subjects")
     parser.add_argument("--quick", action="store_true", help="one round on few inputs; writes nothing")
     parser.add_argument("--readme", choices=["write", "check"], help="only derive README.md's table from the results")
     options = parser.parse_args()

@@ -13,8 +13,9 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 
 use self::search::SearchArgs;
 use crate::driver::DriverArgs;
@@ -35,6 +36,7 @@ use compute_interface::terminal::progress_bar;
 use compute_jobs::modules::ModuleName;
 use compute_remote::Session;
 use compute_runner::defaults::JOBS_MAX;
+use compute_sandbox::examine::Choice;
 use compute_search::SearchEnd;
 
 const BAR: &str = "{bar:30} {pos}/{len} {msg}, {elapsed}";
@@ -78,10 +80,11 @@ pub struct CompareArgs {
     /// Compare nothing for an input that the first guest, or its expected result, rejects
     #[arg(long)]
     ignore_rejected: bool,
-    /// The number of differences that are explained and shrunk, besides the findings of a search
+    /// The number of differences, and of dependences, that are explained and shrunk, besides the
+    /// findings of a search
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = counts::<usize>(1..=10_000))]
     explain: usize,
-    /// Write a small input for each explained difference, to DIR or else to `shrunk`
+    /// Write a small input for each explained difference or dependence, to DIR or else to `shrunk`
     #[arg(long, value_name = "DIR", num_args = 0..=1, require_equals = true)]
     #[arg(default_missing_value = "shrunk")]
     shrink: Option<PathBuf>,
@@ -94,9 +97,12 @@ pub struct CompareArgs {
     /// Fail if a guest needs so much more gas than the first one, such as 5%
     #[arg(long, value_name = "PERCENT", value_parser = parse_percent)]
     gas_increase_max: Option<f64>,
-    /// Fail if a result depends on the seed or the time
+    /// Fail for each dependence on an open choice, also with several guests or --expected
     #[arg(long)]
     strict: bool,
+    /// Let results depend on these open choices, separated by commas; they are not varied
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = choice_parser())]
+    allow: Vec<Choice>,
     /// Also fail if a search has stopped mutations, or if only one guest has run, on one engine
     #[arg(long)]
     require_all: bool,
@@ -104,7 +110,7 @@ pub struct CompareArgs {
     /// and the others a sample [default: all that are quick enough]
     #[arg(long, value_name = "ENGINES", value_parser = parse_engines)]
     engines: Option<Engines>,
-    /// The number of inputs that each guest runs again [default: 8 with other seeds and times, 3 on
+    /// The number of inputs that each guest runs again [default: all with other choices, 3 on
     /// other engines]
     #[arg(long, value_name = "N", value_parser = counts::<usize>(1..=1_000_000))]
     sample: Option<usize>,
@@ -129,6 +135,7 @@ pub struct CompareArgs {
 
 const COMPARE_EXAMPLES: &str = "\
 Examples:
+  node compare guest.wasm data.txt
   node compare old.wasm new.wasm inputs/ --shrink
   node compare old.wasm new.wasm seeds/ --search --corpus found/
   node compare old.wasm new.wasm seeds/ --search --corpus found/ --accept known/
@@ -138,7 +145,9 @@ Examples:
   node compare reference.py port.wasm inputs/*.csv --junit report.xml
   node compare new.wasm inputs/ --expected results/ --gas-increase-max 5%
   node compare --guest old.wasm --guest new.wasm scripts/*.js
-  node compare guest.wasm data.txt --strict
+
+Each input runs again with other open choices, such as the seed or the order of listings. A single
+guest fails if its result depends on one, and the report names the line.
 
 All guests get the same time and seed, which is 0 by default. A run that a limit has stopped decides
 nothing. Nor does an input that no guest reads or on which all trap, or a comparison in which no
@@ -155,6 +164,11 @@ fn parse_percent(text: &str) -> Result<f64, &'static str> {
     }
 }
 
+fn choice_parser() -> impl TypedValueParser<Value = Choice> {
+    PossibleValuesParser::new(Choice::ALL.map(Choice::name))
+        .try_map(|name| Choice::ALL.into_iter().find(|it| it.name() == name).ok_or("no such kind"))
+}
+
 fn parse_guest_arg(text: &str) -> Result<(usize, String), &'static str> {
     let parsed = text.split_once('=').and_then(|(guest, arg)| Some((guest.parse().ok()?, arg)));
     let (guest, arg) =
@@ -165,10 +179,6 @@ fn parse_guest_arg(text: &str) -> Result<(usize, String), &'static str> {
 pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitStatus> {
     let named_guests = args.guests.len();
     args.take_guests(session)?;
-    ensure!(
-        args.guests.len() > 1 || args.shrink.is_none() || args.search.inputs().is_some(),
-        "--shrink needs two guests that differ; name another"
-    );
     let mut spool = Spool::default();
     let (inputs, left_out) = args.inputs(session, &mut spool)?;
     let programs = args.unmeant_programs(named_guests, &inputs);
@@ -193,6 +203,7 @@ pub fn compare(mut args: CompareArgs, session: &Session) -> anyhow::Result<ExitS
         shrink_budget: args.shrink.is_some().then_some(args.shrink_budget),
         gas_increase_percent_max: args.gas_increase_max,
         is_strict: args.strict,
+        tests_determinism: args.guests.len() == 1 && args.expected.is_none(),
         requires_all: args.require_all,
         programs,
         left_out,
@@ -245,6 +256,7 @@ impl CompareArgs {
             ignores_rejected: self.ignore_rejected,
             are_rejections_equal: self.equal_rejections,
             chosen_time_ms: self.job.world.time_unix_ms,
+            allowed: self.allow.iter().copied().collect(),
         }
     }
 
@@ -278,7 +290,7 @@ impl CompareArgs {
         session.node.create()?;
         let new_files =
             self.new_files(comparison, session, "choose another place with --shrink=DIR");
-        for shrunk in report.differences.iter_mut().filter_map(|it| it.shrunk.as_mut()) {
+        for shrunk in report.explanations_mut().filter_map(|it| it.shrunk.as_mut()) {
             let path = directory.join(&shrunk.name);
             create_parent(&path)?;
             new_files.write(&path, &shrunk.bytes)?;

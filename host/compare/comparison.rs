@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use compute_rerun::{Detail, EngineJob, SliceSource, Verifier};
-use compute_sandbox::Outcome;
 use compute_sandbox::digest::Digest;
+use compute_sandbox::examine::{Choices, Variation};
+use compute_sandbox::{EngineKind, Outcome};
 use indicatif::ProgressBar;
 
 use crate::expected::ExpectedResults;
@@ -34,11 +35,27 @@ pub struct Comparison<'a> {
     pub bar: ProgressBar,
 }
 
-/// One input, by its index, with a seed and a time.
+/// One input, by its index, with the choices that differ from the usual ones.
 #[derive(Clone, Copy)]
 pub struct Trial {
     pub input: usize,
-    pub hidden: HiddenInputs,
+    pub variation: Variation,
+}
+
+impl Trial {
+    /// Returns the trial that varies nothing.
+    pub fn first(input: usize) -> Self {
+        Self { input, variation: Variation::default() }
+    }
+
+    /// Returns the trial of the same round that varies these choices.
+    pub const fn with(self, choices: Choices) -> Self {
+        Self { variation: Variation { choices, ..self.variation }, ..self }
+    }
+
+    pub const fn is_varied(self) -> bool {
+        !self.variation.choices.is_empty()
+    }
 }
 
 /// The part of a result that stays in memory.
@@ -67,6 +84,15 @@ pub struct TrialRecord {
 }
 
 impl TrialRecord {
+    /// Returns the choices that any side has met.
+    pub fn met(&self) -> Choices {
+        self.sides.iter().flatten().flat_map(|side| side.world.met.iter()).collect()
+    }
+
+    pub fn is_same(&self, other: &Self, side: usize) -> bool {
+        self.sides[side].map(|it| it.fingerprint) == other.sides[side].map(|it| it.fingerprint)
+    }
+
     pub fn class(&self) -> RunClass {
         let classes = self.sides.iter().map(|side| side.map_or(RunClass::Stopped, |it| it.class));
         classes.max().filter(|_| !self.judgement.is_ignored).unwrap_or(RunClass::Rejected)
@@ -101,7 +127,12 @@ impl Comparison<'_> {
 
     pub(crate) fn job(&self, guest: &ComparedGuest, trial: Trial) -> EngineJob {
         let input = &self.inputs[trial.input];
-        guest.job(&input.file, input.slice.clone(), trial.hidden)
+        let job = guest.job(&input.file, input.slice.clone(), self.hidden());
+        let variation = trial.with(guest.variable(trial.variation.choices)).variation;
+        // Only the engines that serve runs pass a variation to the code.
+        let can_vary = !variation.varies_code() || job.engine.tier().is_some();
+        let engine = if can_vary { job.engine } else { EngineKind::Cranelift };
+        EngineJob { engine, variation, ..job }
     }
 
     pub fn begin_phase(&self, name: &'static str, steps: usize) {
@@ -110,18 +141,25 @@ impl Comparison<'_> {
         self.bar.set_length(steps as u64);
     }
 
-    /// Compiles the large guests, and returns the first trial of each input.
-    pub(crate) fn prepare_trials(&self) -> Vec<Trial> {
-        let hidden = self.hidden();
+    /// Compiles the code that the large guests need for a trial.
+    pub(crate) fn precompile(&self, trial: Trial) {
         self.begin_phase("guests compiled", self.guests.len());
         for guest in &self.guests {
-            if guest.code_bytes() >= PRECOMPILED_BYTES_MIN && self.inputs.len() > 1 {
-                let job = guest.job(&self.inputs[0].file, SliceSource::Bytes([].into()), hidden);
-                self.verifier.run(&EngineJob { runs: 0, ..job });
+            if guest.code_bytes() >= PRECOMPILED_BYTES_MIN {
+                let mut job = EngineJob { runs: 0, ..self.job(guest, trial) };
+                job.inputs.slice = SliceSource::Bytes([].into());
+                self.verifier.run(&job);
             }
             self.bar.inc(1);
         }
-        (0..self.inputs.len()).map(|input| Trial { input, hidden }).collect()
+    }
+
+    /// Compiles the large guests, and returns the first trial of each input.
+    pub(crate) fn prepare_trials(&self) -> Vec<Trial> {
+        if self.inputs.len() > 1 {
+            self.precompile(Trial::first(0));
+        }
+        (0..self.inputs.len()).map(Trial::first).collect()
     }
 
     /// Runs all guests on all inputs.
@@ -178,8 +216,8 @@ impl Comparison<'_> {
 
     pub(crate) fn expected_of(&self, trial: Trial) -> Option<SideResult> {
         let expected = self.expected.as_ref()?;
-        if trial.hidden != self.hidden() {
-            return Some(Err(NoResult::Failed("it is of another seed or time".to_owned())));
+        if trial.is_varied() {
+            return Some(Err(NoResult::Failed("it is of other choices".to_owned())));
         }
         let result =
             expected.read(&self.inputs[trial.input], &self.guests[0].settings, &self.rules.aspects);

@@ -9,14 +9,15 @@ use compute_rerun::{
 use compute_sandbox::OutputSource;
 use serde::{Serialize, Serializer};
 
+use crate::choices::OF_OPTIONS;
 use crate::comparison::{Comparison, Trial, TrialRecord};
 use crate::excerpt::{Excerpt, end_of_log};
-use crate::guest::run_jobs;
+use crate::guest::{ComparedGuest, run_jobs};
 use crate::numbers::NumberPair;
 use crate::result::{NoResult, SideResult};
 use crate::rules::{Aspect, ComparisonRules, numbers_of};
-use crate::shrink::ShrinkBudget;
-use crate::symptom::Symptom;
+use crate::symptom::ShrunkResults;
+use crate::variations::Dependence;
 
 const SHOWN_FILES_MAX: usize = 3;
 
@@ -29,6 +30,8 @@ pub struct Explanation {
     pub index: usize,
     pub input: String,
     pub why: String,
+    /// For a dependence, where it arises.
+    pub places: Vec<String>,
     pub aspects: Vec<Aspect>,
     pub sides: Vec<ExplainedSide>,
     /// `-` marks lines of the first side, and `+` those of the second.
@@ -71,8 +74,12 @@ impl Comparison<'_> {
         if let Some((_, why)) = record.judgement.undecided.iter().find(|(it, _)| *it == side) {
             return Some(Err(NoResult::Failed(why.clone())));
         }
-        let Some(guest) = self.guest_of(side) else { return self.expected_of(record.trial) };
-        let job = EngineJob { observes: Some(Detail::Contents), ..self.job(guest, record.trial) };
+        self.contents_of(side, record.trial)
+    }
+
+    fn contents_of(&self, side: usize, trial: Trial) -> Option<SideResult> {
+        let Some(guest) = self.guest_of(side) else { return self.expected_of(trial) };
+        let job = EngineJob { observes: Some(Detail::Contents), ..self.job(guest, trial) };
         run_jobs(self.verifier, &[job]).results.pop()
     }
 
@@ -80,7 +87,7 @@ impl Comparison<'_> {
     fn backtrace(&self, trial: Trial, side: usize, result: &SideResult) -> Option<Vec<String>> {
         let gas = result.as_ref().ok().filter(|result| has_backtrace(result.outcome))?.gas?;
         let guest = self.guest_of(side).filter(|it| is_backtrace_quick(it.guest.wasm(), gas))?;
-        backtrace_of_job(self.verifier, &guest.guest, &self.job(guest, trial).inputs).ok()
+        backtrace_of_job(self.verifier, self.job(guest, trial)).ok()
     }
 
     /// Runs a trial again on these sides. The first two are diffed.
@@ -90,44 +97,62 @@ impl Comparison<'_> {
         sides: &[usize],
         why: String,
     ) -> Explanation {
-        let trial = record.trial;
-        let input = &self.inputs[trial.input].file.source;
         let results: Vec<_> =
             sides.iter().filter_map(|it| self.with_contents(record, *it)).collect();
+        self.explain_runs(sides, &vec![record.trial; sides.len()], &results, why)
+    }
+
+    /// The sides are the usual run of the guest, and the varied one.
+    pub(crate) fn explain_dependence(&self, dependence: Dependence, why: String) -> Explanation {
+        let Dependence { side, trial, .. } = dependence;
+        let trials = [Trial::first(trial.input), trial];
+        let results = Vec::from_iter(trials.iter().filter_map(|it| self.contents_of(side, *it)));
+        let mut explanation = self.explain_runs(&[side; 2], &trials, &results, why);
+        explanation.places = self.places(dependence, &results);
+        if let [usual, varied] = &mut explanation.sides[..] {
+            varied.name += &self.variation_of(trial);
+            if !is_repeated_by_run(trial) {
+                usual.command.clear();
+            }
+        }
+        explanation
+    }
+
+    /// Each side has its trial and its result. All trials are of one input.
+    fn explain_runs(
+        &self,
+        sides: &[usize],
+        trials: &[Trial],
+        results: &[SideResult],
+        why: String,
+    ) -> Explanation {
+        let index = trials[0].input;
         let mut explanation = Explanation {
-            index: trial.input,
-            input: input.display().to_string(),
+            index,
+            input: self.inputs[index].file.source.display().to_string(),
             why,
+            places: Vec::new(),
             aspects: Vec::new(),
             sides: Vec::new(),
-            diff: diff(&results, &self.rules),
+            diff: diff(results, &self.rules),
             shrunk: None,
         };
         let mut file = None;
-        if let [Ok(old), Ok(new)] = &results[..] {
+        if let [Ok(old), Ok(new)] = results {
             explanation.aspects = old.differences(new, &self.rules);
             if explanation.aspects == [Aspect::Files] {
                 file = old.differing_files(new, &self.rules).pop_first();
             }
         }
-        for (side, result) in sides.iter().zip(&results) {
+        for ((side, &trial), result) in sides.iter().zip(trials).zip(results) {
             let (outcome, log) = match result {
                 Ok(result) => (result.outcome.to_string(), end_of_log(&result.log)),
                 Err(why) => (why.to_string(), Vec::new()),
             };
-            let command = self.guest_of(*side).map_or_else(Vec::new, |guest| {
-                let output = match (&guest.settings.world.output, file) {
-                    (OutputSource::Tree, _) => vec![("--out", format!("run-{}", side + 1).into())],
-                    (OutputSource::Stdout, Some(path)) => {
-                        vec![
-                            ("--output-from", format!("file:{path}").into()),
-                            ("--out", "-".into()),
-                        ]
-                    }
-                    _ => vec![("--out", "-".into())],
-                };
-                guest.command("run", input, trial.hidden, &output)
-            });
+            // The two runs of a dependence need two directories.
+            let number = if sides[0] == *side { side + explanation.sides.len() } else { *side } + 1;
+            let guest = self.guest_of(*side);
+            let command = guest.map(|it| self.command(it, trial, number, file)).unwrap_or_default();
             let name = self.side_names().swap_remove(*side);
             let backtrace = self.backtrace(trial, *side, result).unwrap_or_default();
             explanation.sides.push(ExplainedSide { name, outcome, log, backtrace, command });
@@ -135,23 +160,48 @@ impl Comparison<'_> {
         explanation
     }
 
+    /// Returns the command that repeats a run, and shows its output or else `file`.
+    fn command(
+        &self,
+        guest: &ComparedGuest,
+        trial: Trial,
+        number: usize,
+        file: Option<&String>,
+    ) -> Vec<String> {
+        let input = &self.inputs[trial.input].file.source;
+        if !is_repeated_by_run(trial) {
+            return guest.command("compare", input, self.hidden(), &[]);
+        }
+        let output = match (&guest.settings.world.output, file) {
+            (OutputSource::Tree, _) => vec![("--out", format!("run-{number}").into())],
+            (OutputSource::Stdout, Some(path)) => {
+                vec![("--output-from", format!("file:{path}").into()), ("--out", "-".into())]
+            }
+            _ => vec![("--out", "-".into())],
+        };
+        guest.command("run", input, self.hidden().varied(trial.variation), &output)
+    }
+
     pub(crate) fn explain_shrunk(
         &self,
-        record: &TrialRecord,
-        symptom: &Symptom,
-        budget: ShrinkBudget,
-    ) -> anyhow::Result<ShrunkInput> {
-        let (shrunk, results) = self.shrink(record, symptom, budget)?;
-        let input = &self.inputs[record.trial.input];
+        input: usize,
+        (shrunk, results): ShrunkResults,
+    ) -> ShrunkInput {
+        let input = &self.inputs[input];
         let is_stdin = input.file.source == Path::new("-");
-        Ok(ShrunkInput {
+        ShrunkInput {
             path: None,
             name: if is_stdin { "stdin".into() } else { input.result_name.clone() },
             bytes: shrunk.bytes,
             is_minimal: shrunk.is_minimal,
             diff: diff(&results, &self.rules),
-        })
+        }
     }
+}
+
+/// `run` signs its result, so it varies nothing that a proof does not name.
+fn is_repeated_by_run(trial: Trial) -> bool {
+    (trial.variation.choices - OF_OPTIONS).is_empty()
 }
 
 /// Returns a heading for each difference, with its excerpt indented below.

@@ -68,6 +68,6 @@ impl TrialRecord {
 impl Comparison<'_> {
     /// Runs one of the inputs, and returns the marks of its results.
     pub fn marks_of(&self, input: usize) -> String {
-        self.run_trials(&[Trial { input, hidden: self.hidden() }])[0].marks()
+        self.run_trials(&[Trial::first(input)])[0].marks()
     }
 }

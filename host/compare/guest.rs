@@ -13,7 +13,7 @@ use compute_jobs::job::RunSettings;
 use compute_rerun::{
     Detail, EngineJob, EngineResult, JobInputs, NamedGuest, SliceSource, Verifier,
 };
-use compute_sandbox::examine::SectionBytes;
+use compute_sandbox::examine::{SectionBytes, Variation};
 use compute_sandbox::{EngineKind, JobInput};
 
 use crate::result::{GuestResult, SideResult};
@@ -29,6 +29,12 @@ pub struct HiddenInputs {
 }
 
 impl HiddenInputs {
+    /// Returns the values by which `run` repeats a variation of the seed or the time.
+    pub(crate) const fn varied(self, variation: Variation) -> Self {
+        let time_unix_ms = variation.time_unix_ms(self.time_unix_ms);
+        Self { seed: variation.seed(self.seed), time_unix_ms }
+    }
+
     /// Returns the time as `--time` takes it.
     pub fn time(self) -> String {
         let time = UNIX_EPOCH + Duration::from_millis(self.time_unix_ms);
@@ -118,12 +124,18 @@ pub struct SeriesResults {
     pub run_time: Duration,
 }
 
-/// Runs jobs of one guest and engine.
+/// Runs jobs of one guest.
 pub fn run_jobs(verifier: &Verifier, jobs: &[EngineJob]) -> SeriesResults {
-    let mut answers = verifier.run_series(jobs);
-    if answers.len() < jobs.len() {
-        // A job that ends the process must not hide the results of the others.
-        answers = jobs.iter().flat_map(|job| verifier.run(job)).collect();
+    let code_of = |job: &EngineJob| (job.engine, job.variation.varies_code());
+    let mut answers = Vec::new();
+    for jobs in jobs.chunk_by(|one, other| code_of(one) == code_of(other)) {
+        let series = verifier.run_series(jobs);
+        if series.len() < jobs.len() {
+            // A job that ends the process must not hide the results of the others.
+            answers.extend(jobs.iter().flat_map(|job| verifier.run(job)));
+        } else {
+            answers.extend(series);
+        }
     }
     let mut durations_us = Vec::new();
     let mut results = Vec::new();

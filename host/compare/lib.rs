@@ -3,9 +3,10 @@
 //! [`Comparison::report`] takes four steps:
 //!
 //! 1. All guests run on all inputs. Only digests return, so memory does not grow with the outputs.
-//! 2. A sample runs again with other seeds and times.
+//! 2. Each input runs again with other open choices, such as the seed or the order of listings.
 //! 3. A sample runs again on the other engines.
-//! 4. A few differences run again with their outputs and logs, and their inputs may be shrunk.
+//! 4. A few differences and dependences run again with their outputs and logs. A dependence is
+//!    bisected to its place, and the inputs may be shrunk.
 //!
 //! [`Matrix`] judges one input by the same rules, on all engines. The modules are in reading order,
 //! and each uses only those above it.
@@ -15,11 +16,13 @@ mod rules;
 mod result;
 mod judgement;
 mod guest;
+mod choices;
 mod expected;
 mod schedule;
 mod comparison;
 mod finding_name;
-mod hidden;
+mod variations;
+mod places;
 mod engines;
 mod excerpt;
 mod shrink;
@@ -35,7 +38,6 @@ pub use self::doctor::{Diagnosis, doctor};
 pub use self::expected::ExpectedResults;
 pub use self::finding_name::{COSTLY, RecordedResults, content_digits};
 pub use self::guest::{ComparedGuest, ComparedInput};
-pub use self::hidden::VARIED_INPUTS;
 pub use self::judgement::Judgement;
 pub use self::matrix::{Cell, Matrix, RunCount};
 pub use self::numbers::Tolerance;

@@ -4,9 +4,10 @@ mod gas;
 mod coverage;
 mod accepted;
 mod inputs;
+mod differences;
+mod dependences;
 mod gaps;
 mod conclusion;
-mod differences;
 mod text;
 mod junit;
 
@@ -21,17 +22,22 @@ use serde::ser::SerializeMap as _;
 use serde::{Serialize, Serializer};
 
 use self::coverage::Coverage;
+use self::dependences::NamedDependence;
 use self::gas::GasTotals;
 use self::inputs::{InputCounts, InputVerdict};
 pub use self::junit::JUNIT_START;
 use crate::comparison::{Comparison, TrialRecord};
 use crate::explanation::Explanation;
 use crate::guest::ComparedGuest;
-use crate::hidden::{Dependence, HiddenInput, VARIED_INPUTS};
 use crate::numbers::NumberPair;
+use crate::schedule::spread;
+use crate::variations::Variations;
 
 /// Default number of inputs that run again on other engines.
 const ENGINE_INPUTS: usize = 3;
+
+/// Inputs for each thread whose varied trials are in memory at once.
+const VARIED_AT_ONCE: usize = 512;
 
 #[derive(Default)]
 pub struct ReportOptions {
@@ -43,8 +49,10 @@ pub struct ReportOptions {
     /// The time to shrink the input of each of these.
     pub shrink_budget: Option<Duration>,
     pub gas_increase_percent_max: Option<f64>,
-    /// Whether a result that depends on a hidden input is a disagreement.
+    /// Whether each dependence is a disagreement.
     pub is_strict: bool,
+    /// Whether a dependence is one, unless the user has pinned its choice.
+    pub tests_determinism: bool,
     /// Whether the lesser gaps also prevent an agreement.
     pub requires_all: bool,
     /// The inputs that the user may have meant as guests.
@@ -107,15 +115,6 @@ pub struct ComparisonReport {
     pub more_rows: Vec<(&'static str, Vec<String>)>,
 }
 
-#[derive(Serialize)]
-pub struct NamedDependence {
-    guest: String,
-    on: HiddenInput,
-    input: String,
-    #[serde(skip)]
-    pub warning: String,
-}
-
 fn as_fields<S: Serializer>(verdict: &Verdict, to: S) -> Result<S::Ok, S::Error> {
     let mut fields = to.serialize_map(None)?;
     fields.serialize_entry("verdict", verdict.word())?;
@@ -129,7 +128,7 @@ impl Comparison<'_> {
         let names = self.side_names();
         let mut records = self.run_inputs();
         let (named, findings) = options.split(&records);
-        let variations = self.vary(named, findings, options.sample.unwrap_or(VARIED_INPUTS));
+        let mut variations = self.vary_inputs(named, findings, options.sample);
         let sample = options.sample.unwrap_or(ENGINE_INPUTS);
         let (samples, faults) = self.cross_check(&records, options.engines.as_deref(), sample);
         let mut report = ComparisonReport {
@@ -150,11 +149,8 @@ impl Comparison<'_> {
             unaccepted: Vec::new(),
             more_rows: Vec::new(),
         };
-        for dependence in &variations.dependences {
-            self.add_dependence(dependence, &mut report);
-        }
         let marks = options.accepts.then(|| Vec::from_iter(records.iter().map(TrialRecord::marks)));
-        for varied in variations.records {
+        for varied in std::mem::take(&mut variations.records) {
             let record = &mut records[varied.trial.input];
             if self.outweighs(&varied, record, options) {
                 *record = varied;
@@ -172,18 +168,38 @@ impl Comparison<'_> {
         report.differences.truncate(options.explained);
         report.differences.extend(changes.into_iter().flatten());
         self.add_explanations(&records, options, &mut report);
+        self.add_dependences(&variations, &records, options, &mut report);
         self.conclude(&mut report, &records, &samples, options);
         report
     }
 
-    /// Returns whether a trial with another seed or time decides about its input instead.
+    /// Varies each of `findings`, and each of `named` or a `sample` of them.
+    fn vary_inputs(
+        &self,
+        named: &[TrialRecord],
+        findings: &[TrialRecord],
+        sample: Option<usize>,
+    ) -> Variations {
+        let gas = |record: &TrialRecord| record.sides.iter().flatten().map(|it| it.gas).max();
+        let ranked = named.iter().map(|record| (gas(record), record.trial.input));
+        let mut sampled = spread(ranked.collect(), sample.unwrap_or(usize::MAX));
+        sampled.sort_unstable_by_key(|(_, input)| *input);
+        let firsts: Vec<_> = sampled.iter().map(|(_, it)| &named[*it]).chain(findings).collect();
+        let mut variations = Variations::default();
+        for firsts in firsts.chunks(VARIED_AT_ONCE * self.threads) {
+            self.vary(firsts, &mut variations);
+        }
+        variations
+    }
+
+    /// Returns whether a trial with another choice decides about its input instead.
     fn outweighs(
         &self,
         varied: &TrialRecord,
         first: &TrialRecord,
         options: &ReportOptions,
     ) -> bool {
-        let must_agree = self.allows(varied.trial.hidden);
+        let must_agree = self.must_agree(varied.trial);
         if must_agree && !varied.judgement.mismatches.is_empty() {
             return first.judgement.mismatches.is_empty();
         }
@@ -214,24 +230,5 @@ impl Comparison<'_> {
             "for `{input}`, {one:?} equals {other:?} only because the tolerance is absolute below \
              1; `--tolerance {tolerance},0` is always relative"
         ))
-    }
-
-    fn add_dependence(&self, dependence: &Dependence, report: &mut ComparisonReport) {
-        let Dependence { side, on, trial } = *dependence;
-        let guest = self.side_names().swap_remove(side);
-        let input = self.inputs[trial.input].file.source.display().to_string();
-        let [first, other] = [self.hidden(), trial.hidden].map(|values| on.option(values));
-        let mut warning = format!(
-            "the result of {guest} depends on the {}: for `{input}`, it differs between {first} \
-             and {other}",
-            on.name()
-        );
-        if on == HiddenInput::Seed {
-            warning += "; without --seed, `run` gives each build other random bytes";
-        }
-        if !report.warnings.contains(&warning) {
-            report.warnings.push(warning.clone());
-        }
-        report.dependences.push(NamedDependence { guest, on, input, warning });
     }
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use compute_jobs::job::RunSettings;
 use compute_rerun::{ChangedFile, EngineResult, EngineRun, FileChange};
 use compute_sandbox::digest::Digest;
+use compute_sandbox::examine::{Choice, Choices};
 use compute_sandbox::{Asset, Outcome, OutputSource, remark_on};
 use serde::{Deserialize, Serialize};
 
@@ -87,9 +88,11 @@ impl KnownFiles {
 /// The use that a run has made of its world.
 #[derive(Clone, Copy, Default)]
 pub struct WorldUse {
-    pub has_world: bool,
-    pub random_bytes: u64,
-    pub elapsed_ns: u64,
+    pub met: Choices,
+    /// The most events that one choice has had.
+    pub events: u64,
+    /// The choices that its code could vary.
+    pub code_choices: Choices,
     pub has_scratch_files: bool,
 }
 
@@ -181,9 +184,9 @@ impl GuestResult {
             log: seen.log,
             is_edited: false,
             world: WorldUse {
-                has_world: seen.has_world,
-                random_bytes: seen.random_bytes,
-                elapsed_ns: seen.elapsed_ns,
+                met: seen.events.met(),
+                events: Choice::ALL.into_iter().map(|it| seen.events.of(it)).max().unwrap_or(0),
+                code_choices: seen.code_choices,
                 has_scratch_files: scratch_files > 0,
             },
         })

@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use compute_rerun::{ChangedFile, Detail};
 use compute_sandbox::Outcome;
+use compute_sandbox::examine::Choices;
 use serde::{Deserialize, Serialize};
 
 use crate::numbers::{NumberPair, Tolerance, differing_numbers};
@@ -47,6 +48,8 @@ pub struct ComparisonRules {
     pub are_rejections_equal: bool,
     /// The only time at which the sides must agree, if the user has chosen one.
     pub chosen_time_ms: Option<u64>,
+    /// The choices on which a result may depend, and which are therefore not varied.
+    pub allowed: Choices,
 }
 
 impl Default for ComparisonRules {
@@ -59,6 +62,7 @@ impl Default for ComparisonRules {
             ignores_rejected: false,
             are_rejections_equal: false,
             chosen_time_ms: None,
+            allowed: Choices::default(),
         }
     }
 }

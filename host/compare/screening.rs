@@ -2,11 +2,11 @@
 
 use std::collections::HashSet;
 
-use crate::comparison::{Comparison, Trial, TrialRecord};
-use crate::hidden::VARIED_INPUTS;
+use crate::comparison::{Comparison, TrialRecord};
 use crate::result::RunClass;
 use crate::shrink::ShrinkBudget;
-use crate::symptom::{SHRUNK_BYTES_MAX, Symptom};
+use crate::symptom::{SHRUNK_BYTES_MAX, ShrunkResults};
+use crate::variations::Variations;
 
 /// Inputs for each thread between two checks for an interrupt.
 const STEP_INPUTS: usize = 32;
@@ -15,8 +15,6 @@ const STEP_INPUTS: usize = 32;
 const SHRINK_RUNS: usize = 100;
 
 pub struct ScreeningOptions<'a> {
-    /// As in [`ReportOptions`](crate::ReportOptions).
-    pub sample: Option<usize>,
     /// None of these may become an example, because it would excuse all that it stands for.
     pub accepted: &'a [Vec<u8>],
     pub is_interrupted: &'a dyn Fn() -> bool,
@@ -32,7 +30,7 @@ pub struct Screening {
 pub struct ScreenedInput {
     /// The input from which it was shrunk.
     pub index: usize,
-    /// `None` if a guest's result depends on the seed or the time.
+    /// `None` if a guest's result depends on an open choice.
     pub class: Option<RunClass>,
     pub bytes: Vec<u8>,
     /// The number of inputs that it stands for.
@@ -40,25 +38,24 @@ pub struct ScreenedInput {
 }
 
 impl Comparison<'_> {
-    /// Runs the inputs that a search has kept, also with other seeds and times. Without a script,
+    /// Runs the inputs that a search has kept, also with other choices. Without a script,
     /// the search has judged their first trials itself.
     pub fn screen(&self, options: &ScreeningOptions<'_>) -> anyhow::Result<Screening> {
         let has_script = self.guests.iter().any(|guest| guest.is_script);
-        let run = |phase, trials: Vec<Trial>| -> Vec<_> {
-            self.begin_phase(phase, trials.len());
-            let steps = trials.chunks(STEP_INPUTS * self.threads);
-            steps
-                .take_while(|_| !(options.is_interrupted)())
-                .flat_map(|it| self.run_trials(it))
-                .collect()
-        };
-        let firsts = run("kept inputs", self.prepare_trials());
-        let sample = options.sample.unwrap_or(VARIED_INPUTS);
-        let trials = self.screening_trials(&firsts, sample);
-        let varied = run("kept inputs with another seed or time", trials);
+        let mut firsts = Vec::new();
+        let mut variations = Variations::default();
+        let trials = self.prepare_trials();
+        let steps = trials.chunks(STEP_INPUTS * self.threads);
+        for trials in steps.take_while(|_| !(options.is_interrupted)()) {
+            self.begin_phase("kept inputs", trials.len());
+            let records = self.run_trials(trials);
+            self.vary(&Vec::from_iter(&records), &mut variations);
+            firsts.extend(records);
+        }
+        let Variations { records: varied, dependences, .. } = variations;
 
         let is_new = |it: &&TrialRecord| {
-            let is_faulty = self.allows(it.trial.hidden) && !it.judgement.mismatches.is_empty();
+            let is_faulty = self.must_agree(it.trial) && !it.judgement.mismatches.is_empty();
             firsts[it.trial.input].judgement.agrees()
                 && (is_faulty || self.stopped_side(it).is_some())
         };
@@ -70,20 +67,23 @@ impl Comparison<'_> {
                 self.symptoms(record).into_iter().filter(|_| !is_accepted()).map(|it| (it, record)),
             );
         }
+        let budget = ShrinkBudget::of_runs(SHRINK_RUNS);
         let mut examples = Vec::new();
         for (symptom, record, inputs) in grouped(symptoms) {
-            let bytes = self.example(record, &symptom, options.accepted)?;
+            let shrunk = self.shrink(record, &symptom, budget);
+            let bytes = self.example(record, shrunk, options.accepted)?;
             let index = record.trial.input;
             let class = Some(record.class());
             examples.push(ScreenedInput { index, class, bytes, inputs });
         }
-        let dependences = varied.iter().flat_map(|record| {
-            let all = self.dependences(&firsts[record.trial.input], record).into_iter();
-            all.map(move |it| ((it.side, it.on), record))
-        });
-        for (_, record, inputs) in grouped(dependences.collect()) {
+        let keyed = dependences.iter().map(|it| ((it.side, it.on), &firsts[it.trial.input]));
+        for (key, record, inputs) in grouped(keyed.collect()) {
             let index = record.trial.input;
-            let bytes = self.bytes_of(record)?;
+            let Some(first) = dependences.iter().find(|it| (it.side, it.on) == key) else {
+                continue;
+            };
+            let shrunk = self.shrink_dependence(record, *first, budget);
+            let bytes = self.example(record, shrunk, options.accepted)?;
             examples.push(ScreenedInput { index, class: None, bytes, inputs });
         }
         let inputs = firsts.iter().filter(|record| !record.judgement.is_ignored).count();
@@ -97,10 +97,10 @@ impl Comparison<'_> {
     fn example(
         &self,
         record: &TrialRecord,
-        symptom: &Symptom,
+        shrunk: anyhow::Result<ShrunkResults>,
         accepted: &[Vec<u8>],
     ) -> std::io::Result<Vec<u8>> {
-        match self.shrink(record, symptom, ShrinkBudget::of_runs(SHRINK_RUNS)) {
+        match shrunk {
             Ok((shrunk, _)) if !accepted.contains(&shrunk.bytes) => Ok(shrunk.bytes),
             _ => self.bytes_of(record),
         }

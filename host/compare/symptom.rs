@@ -9,6 +9,7 @@ use crate::guest::{ComparedGuest, run_jobs};
 use crate::result::{RunClass, SideResult};
 use crate::rules::Aspect;
 use crate::shrink::{BatchTest, ShrinkBudget, ShrunkBytes, shrink};
+use crate::variations::Dependence;
 
 /// Longest input that is shrunk. It is in memory several times.
 pub const SHRUNK_BYTES_MAX: u64 = 1 << 30;
@@ -19,6 +20,9 @@ const CANDIDATE_GAS_MIN: u64 = 100_000_000;
 
 /// Attempts with ever more gas, to tell a slow guest from one that does not end.
 const ATTEMPTS_MAX: usize = 4;
+
+/// A short input, and the results of its sides.
+pub type ShrunkResults = (ShrunkBytes, Vec<SideResult>);
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct Symptom {
@@ -60,7 +64,37 @@ impl Comparison<'_> {
         record: &TrialRecord,
         symptom: &Symptom,
         budget: ShrinkBudget,
-    ) -> anyhow::Result<(ShrunkBytes, Vec<SideResult>)> {
+    ) -> anyhow::Result<ShrunkResults> {
+        self.shrink_trials(record, [record.trial; 2], symptom, budget)
+    }
+
+    /// Does the same for a dependence, whose sides are the usual run and the varied one.
+    pub(crate) fn shrink_dependence(
+        &self,
+        record: &TrialRecord,
+        Dependence { side, trial, .. }: Dependence,
+        budget: ShrinkBudget,
+    ) -> anyhow::Result<ShrunkResults> {
+        let trials = [Trial::first(trial.input), trial];
+        let [Some(Ok(usual)), Some(Ok(varied))] = trials.map(|it| self.rerun(side, it)) else {
+            bail!("a run of it has no result any more");
+        };
+        let symptom = Symptom {
+            sides: vec![side; 2],
+            outcomes: vec![Some(usual.outcome), Some(varied.outcome)],
+            aspects: usual.differences(&varied, &self.rules),
+        };
+        self.shrink_trials(record, trials, &symptom, budget)
+    }
+
+    /// `trials` has that of each side.
+    fn shrink_trials(
+        &self,
+        record: &TrialRecord,
+        trials: [Trial; 2],
+        symptom: &Symptom,
+        budget: ShrinkBudget,
+    ) -> anyhow::Result<ShrunkResults> {
         let guests: Option<Vec<_>> = symptom.sides.iter().map(|it| self.guest_of(*it)).collect();
         let guests = guests.context(
             "an expected result is of one input only; name the guest that has computed it",
@@ -70,7 +104,7 @@ impl Comparison<'_> {
         let detail = self.rules.detail();
         for _ in 0..ATTEMPTS_MAX {
             gas = gas.saturating_mul(CANDIDATE_GAS_FACTOR).max(CANDIDATE_GAS_MIN);
-            let runs = CandidateRuns { of: self, guests: &guests, trial: record.trial, symptom };
+            let runs = CandidateRuns { of: self, guests: &guests, trials, symptom };
             let shrunk = shrink(bytes.clone(), budget, |inputs| runs.test(inputs, gas, detail).0);
             let (confirmed, mut results) =
                 runs.test(std::slice::from_ref(&shrunk.bytes), u64::MAX, Detail::Contents);
@@ -86,7 +120,7 @@ impl Comparison<'_> {
 struct CandidateRuns<'a> {
     of: &'a Comparison<'a>,
     guests: &'a [&'a ComparedGuest],
-    trial: Trial,
+    trials: [Trial; 2],
     symptom: &'a Symptom,
 }
 
@@ -100,10 +134,9 @@ impl CandidateRuns<'_> {
     ) -> (BatchTest, Vec<Vec<SideResult>>) {
         let mut results: Vec<Vec<_>> = inputs.iter().map(|_| Vec::new()).collect();
         let mut test = BatchTest::default();
-        for guest in self.guests {
+        for (guest, trial) in self.guests.iter().zip(self.trials) {
             let job = |bytes: &Vec<u8>| {
-                let mut job =
-                    EngineJob { observes: Some(detail), ..self.of.job(guest, self.trial) };
+                let mut job = EngineJob { observes: Some(detail), ..self.of.job(guest, trial) };
                 job.inputs.slice = SliceSource::Bytes(bytes[..].into());
                 job.inputs.settings.limits.gas = guest.settings.limits.gas.min(gas_max);
                 job

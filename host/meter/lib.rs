@@ -135,6 +135,8 @@ pub use self::names::{
 };
 pub use self::nan::NAN_RULE_VERSION;
 #[doc(hidden)]
+pub use self::role::{F32, F32X4, F64, F64X2};
+#[doc(hidden)]
 pub use self::schedule::matmul_f64_gas;
 pub use self::schedule::{
     HASH_END_BYTES, QUANTUM, SCHEDULE_VERSION, conv_gas, costs, hash_gas, host_call_gas,

@@ -50,6 +50,8 @@ pub struct CodeOrigin {
     pub bytes_to_end: u32,
     /// Offset of the operator in the meter's input.
     pub offset: u32,
+    /// The shape of the value that the stretch makes canonical at its end, or 0.
+    pub canonical_shape: u8,
 }
 
 impl Meter {

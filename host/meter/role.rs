@@ -7,9 +7,13 @@ use super::schedule::{Op, op};
 /// A set of shapes in which arithmetic reads values.
 pub type Shapes = u8;
 
+/// One `f32`.
 pub const F32: Shapes = 1;
+/// One `f64`.
 pub const F64: Shapes = 2;
+/// A vector of `f32`.
 pub const F32X4: Shapes = 4;
+/// A vector of `f64`.
 pub const F64X2: Shapes = 8;
 
 /// The role of an operator in [`super::nan`]: how it reads floats, and which floats it makes.

@@ -189,8 +189,13 @@ impl BodyWriter<'_> {
             let of_body = written.iter().zip(starts).map(|(written, start)| CodeOrigin {
                 bytes_to_end: (self.bytes.len() - written) as u32,
                 offset: *start as u32,
+                canonical_shape: 0,
             });
-            origins.push(of_body.collect());
+            let mut of_body: Vec<_> = of_body.collect();
+            for (site, shape) in &walked.canonical {
+                of_body[*site].canonical_shape = *shape;
+            }
+            origins.push(of_body);
         }
         Ok(())
     }

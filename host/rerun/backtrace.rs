@@ -58,13 +58,11 @@ pub fn backtrace_of_proof(
     Ok(lines_of(&run))
 }
 
-/// Does the same for a job without a proof.
-pub fn backtrace_of_job(
-    verifier: &Verifier,
-    guest: &NamedGuest,
-    inputs: &JobInputs,
-) -> Result<Vec<String>, String> {
-    run(verifier, job_of(guest, inputs)).map(|run| lines_of(&run))
+/// Does the same for a job without a proof. If its variation has a stop, the only line is the place
+/// in the author's code, such as `at main.rs:12, in collect`.
+pub fn backtrace_of_job(verifier: &Verifier, job: EngineJob) -> Result<Vec<String>, String> {
+    let job = EngineJob { engine: EngineKind::Winch, observes: None, ..job };
+    run(verifier, job).map(|run| lines_of(&run))
 }
 
 /// Winch compiles fastest, and keeps the order of the operators.

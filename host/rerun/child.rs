@@ -17,6 +17,7 @@ use super::module::CodePurpose;
 use super::observation::SeriesObserver;
 use super::series::{CodeSource, JobSeries, read_code, write_code};
 use super::symbols::ModuleSymbols;
+use super::varied_code::MeteredCode;
 use crate::job::Asset;
 use crate::limits::Limits;
 use crate::proof::profile;
@@ -187,13 +188,20 @@ pub fn serve_one_job() -> io::Result<()> {
         let mut output = BufWriter::new(io::stdout().lock());
         Hello { rules: profile().digest(), confinement }.write(&mut output)?;
         let mut symbols = None;
+        let varies_code = series.jobs[0].variation.varies_code();
+        let meter = || {
+            let meter = if varies_code { MeteredCode::varied } else { MeteredCode::plain };
+            meter(&series.wasm).map_err(SandboxError::Meter)
+        };
         let compile = || {
             if series.source != CodeSource::Unmetered {
+                let varied = varies_code.then(meter).transpose()?;
+                let metered = varied.as_ref().map_or(&series.wasm[..], |it| &it.metered);
                 // SAFETY: an engine with the same settings has just made the code.
                 let copy = |it: &Reference| unsafe { pooled.as_ref()?.load(&it.code()?) }.ok();
-                return Ok(in_pool(engine?.compile(&series.wasm)?, copy));
+                return Ok(in_pool(engine?.compile(metered)?, copy));
             }
-            let read = ModuleSymbols::new(&series.wasm).map_err(SandboxError::Meter)?;
+            let read = ModuleSymbols::new(&series.wasm, meter()?);
             engine?.compile(&symbols.insert(read).metered)
         };
         let reference = match loaded {

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::SliceSource;
 use super::messages::{EngineJob, EngineResult, EngineRun};
 use super::observation::{SeriesObserver, WatchedInput};
+use super::place::place_of;
 use super::symbols::ModuleSymbols;
 use crate::digest::{Digest, HashThreads};
 use crate::job::{OpenSlice, Slice, SliceError};
@@ -97,7 +98,10 @@ impl SeriesRunner<'_> {
         let observation = job.observes.map(|detail| self.observer.observe(&end, settings, detail));
         let observation = observation.transpose();
         let observation = observation.map_err(|it| EngineResult::engine_failed(it.to_string()))?;
-        let backtrace = self.symbols.as_ref().map(|symbols| symbols.lines(&end.last_state.stack));
+        let backtrace = self.symbols.as_ref().map(|symbols| match job.variation.focus {
+            Some(_) => Vec::from_iter(place_of(symbols, &end.last_state.stack)),
+            None => symbols.lines(&end.last_state.stack),
+        });
         let is_tree = settings.world.output.is_tree();
         // The output of a guest without WASI need not be an archive.
         let files = is_tree.then(|| files_in(&end.output).ok()).flatten();
@@ -129,6 +133,7 @@ fn invocation(job: &EngineJob, slice: WatchedInput, control: &RunControl) -> Inv
         world: WorldStart {
             settings: settings.world.clone(),
             random_key: job.random_key,
+            variation: job.variation,
             ..WorldStart::default()
         },
         ..Invocation::new(Box::new(slice), settings.limits)

@@ -11,6 +11,7 @@ use super::observation::{Detail, RunObservation};
 use crate::digest::Digest;
 use crate::job::RunSettings;
 use crate::proof::Blob;
+use crate::sandbox::examine::Variation;
 use crate::sandbox::meter::QUANTUM;
 use crate::sandbox::{
     Checkpoint, Claimed, ClaimedAmount, EngineKind, Execution, Outcome, SandboxError, Trace,
@@ -26,6 +27,7 @@ pub struct EngineJob {
     pub inputs: JobInputs,
     /// Key of the random bytes of a WASI program: the digest of the job that a proof names.
     pub random_key: Option<Digest>,
+    pub variation: Variation,
     /// Number of runs, one after the other.
     pub runs: u32,
     /// The window in which checkpoints are taken; `None` takes none.
@@ -99,7 +101,7 @@ pub struct EngineRun {
     /// The demangled symbol of each counter above 0.
     #[serde(skip)]
     pub(super) names: Vec<Option<String>>,
-    /// The lines of a backtrace, not yet escaped.
+    /// The lines of a backtrace, or the place of a variation's stop; not yet escaped.
     #[serde(skip)]
     pub(super) backtrace: Vec<String>,
     /// Whether a blob with the memory follows.
@@ -187,6 +189,7 @@ impl EngineJob {
             module: module.clone(),
             inputs: inputs.clone(),
             random_key: None,
+            variation: Variation::default(),
             runs,
             window: Some(TraceWindow::WHOLE),
             claimed: None,

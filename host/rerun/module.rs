@@ -1,12 +1,14 @@
 //! `GuestModule`: a module, and the forms of it that the verifying engines have needed so far.
 
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
+use super::varied_code::VARIED_CODE_DOMAIN;
 use crate::digest::Digest;
+use crate::sandbox::examine::adapter_end;
 use crate::sandbox::isolation::CodeFile;
 use crate::sandbox::{Compiler, EngineKind, GateLimits, MeterFor, PrepareError};
 
@@ -15,10 +17,12 @@ pub struct GuestModule {
     /// Digest of `wasm`.
     pub(super) digest: Digest,
     pub(super) wasm: Vec<u8>,
-    /// `None` if `wasm` is metered already.
+    /// `None` if the child gets `wasm` as it is.
     pub(super) metering: Option<Metering>,
     /// Code that has been opened, so that many jobs check its MAC once.
     pub(super) code: Mutex<HashMap<EngineKind, Arc<OpenCode>>>,
+    varied: OnceLock<Box<Self>>,
+    is_component: OnceLock<bool>,
 }
 
 /// The gate that admits a module, and the source of its metered form.
@@ -45,13 +49,29 @@ impl GuestModule {
     /// Wraps a module in binary format.
     pub(super) fn new(wasm: Vec<u8>, gate: GateLimits, compiler: Arc<Compiler>) -> Self {
         let metering = Some(Metering { gate, compiler, metered: Mutex::default() });
-        Self { digest: Digest::of(&wasm), wasm, metering, code: Mutex::default() }
+        Self::of(Digest::of(&wasm), wasm, metering)
+    }
+
+    fn of(digest: Digest, wasm: Vec<u8>, metering: Option<Metering>) -> Self {
+        let (varied, is_component) = (OnceLock::new(), OnceLock::new());
+        Self { digest, wasm, metering, code: Mutex::default(), varied, is_component }
+    }
+
+    /// Returns the module of the runs that vary code. Its child meters it, and its code has a name
+    /// of its own, so no other run gets that.
+    pub(super) fn varied(&self) -> &Self {
+        let digest = || Digest::in_domain(VARIED_CODE_DOMAIN, self.digest.as_bytes());
+        self.varied.get_or_init(|| Box::new(Self::of(digest(), self.wasm.clone(), None)))
+    }
+
+    /// Returns whether the linker has made it of a component.
+    pub fn is_component(&self) -> bool {
+        *self.is_component.get_or_init(|| adapter_end(&self.wasm).is_some())
     }
 
     /// Wraps an output of the meter. It never uses the code of runs.
     pub fn from_metered(metered: &[u8]) -> Arc<Self> {
-        let digest = Digest::of(metered);
-        Arc::new(Self { digest, wasm: metered.to_vec(), metering: None, code: Mutex::default() })
+        Arc::new(Self::of(Digest::of(metered), metered.to_vec(), None))
     }
 
     /// Returns the metered form. The first call gets it from a confined child.

@@ -1,4 +1,4 @@
-//! All that a guest has produced, and the hidden inputs that it has read.
+//! All that a guest has produced, and the open choices that it has met.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
-use crate::sandbox::examine::{FileChange, FirstFiles, GuestEnd, LastState, TooManyChanges};
+use crate::sandbox::examine::{
+    Choices, EventCounts, FileChange, FirstFiles, GuestEnd, LastState, TooManyChanges,
+};
 use crate::sandbox::{Input, InputError, Outcome, WorldVersion, root_tree_of};
 
 /// How much of a run is observed.
@@ -33,11 +35,10 @@ pub struct RunObservation {
     pub files: BTreeMap<String, ChangedFile>,
     /// Whether the guest has read a byte or the hash of its input, or that is empty.
     pub has_read_input: bool,
-    /// Whether the guest called WASI.
-    pub has_world: bool,
-    pub random_bytes: u64,
-    /// Above 0 if the guest read a clock, or slept.
-    pub elapsed_ns: u64,
+    /// Only a run that varies code counts the events of code.
+    pub events: EventCounts,
+    /// The choices that the code of such a run can vary.
+    pub code_choices: Choices,
     /// Whether the guest was refused memory, table elements, files or descriptors.
     pub has_met_limit: bool,
 }
@@ -105,18 +106,20 @@ impl SeriesObserver {
             Detail::Digests => Vec::new(),
             Detail::Contents => bytes.to_vec(),
         };
-        let LastState { world, met, .. } = &end.last_state;
+        let LastState { world, met, code_events, .. } = &end.last_state;
         let mut observation = RunObservation {
             output: content(&end.output),
             log: content(&end.log),
             committed: end.committed,
-            has_world: world.is_some(),
+            events: world.as_ref().map(|world| world.events).unwrap_or_default(),
+            code_choices: code_events.iter().map(|(choice, _)| *choice).collect(),
             has_met_limit: met.memory || met.table || met.files || met.open_files,
             ..RunObservation::default()
         };
+        for (choice, events) in code_events {
+            observation.events.add(*choice, *events);
+        }
         let Some(world) = world else { return Ok(observation) };
-        observation.random_bytes = world.random_bytes();
-        observation.elapsed_ns = world.elapsed_ns();
 
         let tree = root_tree_of(&settings.assets);
         let root = tree.map(Asset::digest);

@@ -19,6 +19,7 @@ use crate::digest::Digest;
 use crate::job::{Asset, RunSettings};
 use crate::limits::Limits;
 use crate::proof::Blob;
+use crate::sandbox::examine::Variation;
 use crate::sandbox::mapped::{MappedFiles, is_mapped};
 use crate::sandbox::worker::frame;
 use crate::sandbox::{CODE_BYTES_MAX, Claimed, EncodedWorld, EngineKind, TraceWindow};
@@ -37,7 +38,7 @@ const CONTENTS_BYTES_MAX: u64 = 2 * BLOB_BYTES_MAX;
 
 /// The work of one child process: jobs of one module on one engine, which share a prefix cache.
 pub struct JobSeries<'a> {
-    /// At least one.
+    /// At least one. Either all vary code, or none does.
     pub jobs: Cow<'a, [EngineJob]>,
     pub source: CodeSource,
     /// The module in the form that `source` names; empty if the child gets code.
@@ -51,7 +52,8 @@ pub struct JobSeries<'a> {
 pub enum CodeSource {
     /// The child maps the file that precedes the jobs.
     File(CodePurpose),
-    /// The child compiles the metered module. Its results may begin with the code.
+    /// The child compiles the metered module, or the author's if the jobs vary code. Its results
+    /// may begin with the code.
     Module { returns_code: bool },
     /// The child meters and compiles the author's module, and its results have backtraces.
     Unmetered,
@@ -73,6 +75,7 @@ struct Header {
     limits: Limits,
     world: EncodedWorld,
     random_key: Option<Digest>,
+    variation: Variation,
     timeout_ms: Option<u64>,
     runs: u32,
     window: Option<TraceWindow>,
@@ -100,6 +103,7 @@ impl EngineJob {
             limits: settings.limits,
             world: settings.encoded_world(),
             random_key: self.random_key,
+            variation: self.variation,
             timeout_ms: *timeout_ms,
             runs: self.runs,
             window: self.window,
@@ -142,6 +146,7 @@ impl EngineJob {
             module: module.clone(),
             inputs,
             random_key: header.random_key,
+            variation: header.variation,
             runs: header.runs,
             window: header.window,
             claimed: header.claimed,

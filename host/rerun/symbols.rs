@@ -1,7 +1,6 @@
 //! Symbolication: turns the stack of a metered module into functions, files and lines of the
 //! author's module. Names and DWARF are untrusted, so only the confined child does this.
 
-use std::borrow::Cow;
 use std::collections::HashMap;
 use std::ops::Range;
 
@@ -9,9 +8,9 @@ use addr2line::gimli::{self, Dwarf, EndianSlice, LittleEndian};
 use addr2line::{Context, Location};
 use wasmparser::{Parser, Payload};
 
+use super::varied_code::MeteredCode;
 use crate::sandbox::examine::{MeteredFrame, adapter_end, demangle, functions};
-use crate::sandbox::meter::{CodeOrigin, MeterError, original_index, rewrite_with_origins};
-use crate::sandbox::{Admitted, GateLimits};
+use crate::sandbox::meter::{CodeOrigin, original_index};
 
 /// Frames that are shown of a deep stack: the last calls, and the first ones.
 const INNER_FRAMES_MAX: usize = 30;
@@ -26,6 +25,7 @@ const FILE_BYTES_MAX: usize = 300;
 type DebugInfo<'a> = Context<EndianSlice<'a, LittleEndian>>;
 
 pub struct ModuleSymbols<'a> {
+    pub wasm: &'a [u8],
     pub metered: Vec<u8>,
     /// Index and symbol of each function with a body. Helpers of meter and lowering follow these.
     functions: Vec<(u32, Option<String>)>,
@@ -54,29 +54,30 @@ struct AuthorFrame<'a> {
 
 /// A function of the source. A frame has several if the compiler has inlined some.
 #[derive(Default)]
-struct SourceFrame {
-    name: Option<String>,
-    location: Option<String>,
+pub struct SourceFrame {
+    pub name: Option<String>,
+    pub location: Option<String>,
+}
+
+/// A running function of the author's module.
+pub struct RunningCall {
+    /// The index among the functions with a body.
+    pub body: usize,
+    /// The innermost first. Empty without debug information.
+    pub sources: Vec<SourceFrame>,
 }
 
 impl<'a> ModuleSymbols<'a> {
-    /// Meters `wasm`, which has passed the gate.
-    pub fn new(wasm: &'a [u8]) -> Result<Self, MeterError> {
-        let admitted = Admitted::passed(&GateLimits::DEFAULT, wasm.into());
-        let lowered = admitted.lowered();
-        let (metered, mut origins) = rewrite_with_origins(&lowered)?;
-        let adapter_end = adapter_end(wasm);
-        if matches!(lowered, Cow::Owned(_)) || adapter_end.is_some() {
-            origins.clear();
-        }
-        Ok(Self {
+    pub fn new(wasm: &'a [u8], MeteredCode { metered, origins }: MeteredCode) -> Self {
+        Self {
+            wasm,
             functions: functions(wasm),
             metered_bodies: CodeLayout::of(&metered).bodies,
             layout: CodeLayout::of(wasm),
             metered,
             origins,
-            adapter_end,
-        })
+            adapter_end: adapter_end(wasm),
+        }
     }
 
     /// Returns the lines of a backtrace; none if no function of the author was running.
@@ -92,7 +93,7 @@ impl<'a> ModuleSymbols<'a> {
         let mut depth = 0;
         for (index, group) in groups.iter().enumerate() {
             if !omitted.contains(&index) {
-                let sources = debug_info.as_ref().and_then(|it| self.sources(it, &group[0]));
+                let sources = self.layout.sources(debug_info.as_ref(), group[0].offset);
                 describe(depth, &group[0], sources.unwrap_or_default(), &mut lines);
                 if group.len() > 1 {
                     lines.push(format!("      ... {} frames like this one", group.len()));
@@ -106,6 +107,17 @@ impl<'a> ModuleSymbols<'a> {
         let mut lines = lines.finish();
         lines.extend(self.hint(&frames).map(|hint| format!("  ({hint})")));
         lines
+    }
+
+    /// Returns the calls of a stack, the last one first.
+    pub fn calls(&self, stack: &[MeteredFrame]) -> Vec<RunningCall> {
+        let debug_info = self.layout.debug_info();
+        let first = self.functions.first().map_or(0, |(index, _)| *index);
+        let call = |frame: AuthorFrame<'_>| RunningCall {
+            body: (frame.function - first) as usize,
+            sources: self.layout.sources(debug_info.as_ref(), frame.offset).unwrap_or_default(),
+        };
+        self.frames_of_author(stack).into_iter().map(call).collect()
     }
 
     fn frames_of_author(&self, stack: &[MeteredFrame]) -> Vec<AuthorFrame<'_>> {
@@ -137,23 +149,6 @@ impl<'a> ModuleSymbols<'a> {
         let bytes_to_end = self.metered_bodies.get(body)?.end.checked_sub(metered_offset)?;
         let begun = origins.partition_point(|it| it.bytes_to_end as usize >= bytes_to_end);
         Some(origins.get(begun.saturating_sub(1))?.offset)
-    }
-
-    /// Returns the functions at a frame, the innermost first; `None` if DWARF has no valid entry.
-    fn sources(&self, info: &DebugInfo<'_>, frame: &AuthorFrame<'_>) -> Option<Vec<SourceFrame>> {
-        let address = u64::from(frame.offset?).checked_sub(self.layout.code_start as u64)?;
-        let mut found = info.find_frames(address).skip_all_loads().ok()?;
-        let mut sources = Vec::new();
-        while let Some(source) = found.next().ok()? {
-            if sources.len() > INLINED_MAX {
-                sources.truncate(INLINED_MAX - 1);
-                sources.push(SourceFrame { name: Some("...".to_owned()), location: None });
-            }
-            let symbol = source.function.as_ref().and_then(|function| function.raw_name().ok());
-            let name = symbol.as_deref().map(demangle);
-            sources.push(SourceFrame { name, location: source.location.and_then(location_text) });
-        }
-        Some(sources)
     }
 
     /// Says what the backtrace lacks, and why.
@@ -190,6 +185,27 @@ impl<'a> CodeLayout<'a> {
         layout
     }
 
+    /// Returns the functions at an offset, the innermost first; `None` if DWARF has no valid entry.
+    fn sources(
+        &self,
+        info: Option<&DebugInfo<'_>>,
+        offset: Option<u32>,
+    ) -> Option<Vec<SourceFrame>> {
+        let address = u64::from(offset?).checked_sub(self.code_start as u64)?;
+        let mut found = info?.find_frames(address).skip_all_loads().ok()?;
+        let mut sources = Vec::new();
+        while let Some(source) = found.next().ok()? {
+            if sources.len() > INLINED_MAX {
+                sources.truncate(INLINED_MAX - 1);
+                sources.push(SourceFrame { name: Some("...".to_owned()), location: None });
+            }
+            let symbol = source.function.as_ref().and_then(|function| function.raw_name().ok());
+            let name = symbol.as_deref().map(demangle);
+            sources.push(SourceFrame { name, location: source.location.and_then(location_text) });
+        }
+        Some(sources)
+    }
+
     fn debug_info(&self) -> Option<DebugInfo<'a>> {
         let dwarf = Dwarf::load(|section| {
             let bytes = self.custom_sections.get(section.name()).copied().unwrap_or_default();
@@ -197,6 +213,17 @@ impl<'a> CodeLayout<'a> {
         });
         Context::from_dwarf(dwarf.ok()?).ok()
     }
+}
+
+/// Returns what `read` finds in the functions at each offset.
+pub fn sources_at<T>(
+    wasm: &[u8],
+    offsets: impl Iterator<Item = u32>,
+    read: impl Fn(&[SourceFrame]) -> Option<T>,
+) -> Vec<Option<T>> {
+    let layout = CodeLayout::of(wasm);
+    let info = layout.debug_info();
+    offsets.map(|offset| read(&layout.sources(info.as_ref(), Some(offset))?)).collect()
 }
 
 /// Returns the file and line at which each function with a body begins, if DWARF has them.

@@ -54,9 +54,11 @@ impl Verifier {
         self.run_series(std::slice::from_ref(job))
     }
 
-    /// Runs jobs of one module and engine in one process. If that fails, there is only one result.
+    /// Runs jobs of one module and engine in one process. Either all vary code, or none does. If
+    /// the process fails, there is only one result.
     pub fn run_series(&self, jobs: &[EngineJob]) -> Vec<JobAnswer> {
         let Some(EngineJob { module, engine, .. }) = jobs.first() else { return Vec::new() };
+        let module = if jobs[0].variation.varies_code() { module.varied() } else { &**module };
         let series = |source, wasm| self.series(jobs, source, wasm);
         // Another process may replace a mapped file, and its file system may forbid execution.
         for access in [CodeAccess::InPlace, CodeAccess::Copied] {

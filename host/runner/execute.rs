@@ -138,6 +138,7 @@ impl RunnerCore {
             settings: spec.settings.world.clone(),
             random_key: Some(job.digest()),
             unpinned: options.unpinned,
+            ..WorldStart::default()
         };
         let invocation = compute_sandbox::Invocation {
             world,

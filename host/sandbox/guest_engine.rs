@@ -19,6 +19,7 @@ use super::native::NativeCode;
 use super::priority::lower_long_run;
 use super::worker::thread_time;
 use crate::digest::Digest;
+use compute_world::choice::{Choice, Choices};
 use compute_world::gas_meter::RunControl;
 use compute_world::interface::{COMMAND_START, RUN};
 use compute_world::invocation::Invocation;
@@ -217,8 +218,14 @@ impl GuestEngine {
     ) -> Result<GuestEnd, SandboxError> {
         let mut store = Store::new(self.engine.inner(), EngineData::new(data));
         store.limiter(|data| data);
+        let mut code_events = Vec::new();
         let returned = GuestInstance::new(&mut store, program, state).and_then(|mut guest| {
+            let counters = guest.vary_code()?;
             let returned = steps(&mut guest);
+            for (choice, counter) in counters {
+                let events = counter.get(&mut *guest.store).i64().unwrap_or(0);
+                code_events.push((choice, events.cast_unsigned()));
+            }
             guest.end(returned.is_err());
             Ok((returned?, guest.state))
         });
@@ -226,6 +233,7 @@ impl GuestEngine {
         let returned = returned.map_err(|error| failure_of(&error));
         let mut end = store.into_data().data.conclude(returned)?;
         end.last_state.stack = stack;
+        end.last_state.code_events = code_events;
         Ok(end)
     }
 }
@@ -255,6 +263,24 @@ impl<'a> GuestInstance<'a> {
         // SAFETY: each engine reserves the longest memory (`MEMORY_RESERVATION_BYTES`).
         unsafe { huge_pages::request(memory.data_ptr(&*store), memory.data_size(&*store)) };
         Ok(Self { store, program, instance, memory, state })
+    }
+
+    /// Passes the run's variation to the code. Returns the counter of each choice that it can vary.
+    fn vary_code(&mut self) -> wasmtime::Result<Vec<(Choice, Global)>> {
+        let variation = self.store.data().run.world_start.variation;
+        let mut counters = Vec::new();
+        if !variation.varies_code() {
+            return Ok(counters);
+        }
+        for choice in Choices::OF_CODE.iter() {
+            let global = |name: String| self.instance.get_global(&mut *self.store, &name);
+            if let [Some(counter), Some(first), Some(stop)] = choice.global_names().map(global) {
+                first.set(&mut *self.store, variation.first_event(choice).cast_signed().into())?;
+                stop.set(&mut *self.store, variation.stop_event(choice).cast_signed().into())?;
+                counters.push((choice, counter));
+            }
+        }
+        Ok(counters)
     }
 
     /// Calls the start functions, `started`, and then [`GuestInstance::run`].

@@ -154,6 +154,9 @@ pub mod examine {
     pub use super::probed::{PROBE_MEMORY, ProbeEngine, ProbedProgram};
     pub use super::reference::ReferenceRuns;
     pub use super::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotMemory, snapshot_file};
+    pub use compute_world::choice::{
+        Choice, Choices, EventCounts, Variation, VariationFocus, VariationStop,
+    };
     pub use compute_world::component::{adapter_end, adapter_memory_end};
     pub use compute_world::gate::{SectionBytes, functions};
     pub use compute_world::remarks::UNKEPT_FILES;

@@ -257,7 +257,9 @@ impl<'a> ReferenceRuns<'a> {
 
     /// Does the same as [`Reference::run`], and keeps the state in which the guest ended.
     pub fn run(&mut self, invocation: Invocation) -> Result<GuestEnd, SandboxError> {
-        let run = || match (&self.reference.0, &mut self.snapshots) {
+        let is_varied = !invocation.world.variation.choices.is_empty();
+        let snapshots = self.snapshots.as_mut().filter(|_| !is_varied);
+        let run = || match (&self.reference.0, snapshots) {
             (CompiledFor::Compiler(engine, program), Some(snapshots)) => {
                 let wanted = SnapshotWanted { bytes_max: SNAPSHOT_BYTES_MAX, is_for_others: false };
                 let (end, _) = snapshots.run(engine, program, invocation, wanted, |_, _| {});

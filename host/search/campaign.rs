@@ -24,7 +24,7 @@ const BATCH_MAX: u64 = 64;
 
 /// A young corpus changes fast, so few tasks run ahead of it: one for so many inputs so far.
 const INPUTS_PER_TASK_AHEAD: u64 = 1_000;
-pub const AHEAD_MIN: usize = 4;
+const AHEAD_MIN: usize = 4;
 
 const DONORS: usize = 32;
 const DONOR_BYTES_MAX: usize = 16 << 10;

@@ -21,7 +21,7 @@ pub enum FindingKind {
     Difference,
     /// A guest has met a limit of the search, or of its job.
     Costly,
-    /// A guest's result depends on the seed or the time.
+    /// A guest's result depends on an open choice.
     Dependence,
 }
 

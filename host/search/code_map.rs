@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use compute_rerun::{NamedFunction, PlainModule, named_functions, source_lines};
 use compute_sandbox::examine::adapter_memory_end;
 use serde::{Deserialize, Serialize};
 
 use crate::branches::BranchCases;
 use crate::function_code::{FunctionCode, shared_functions};
-use crate::functions::{NamedFunction, named_functions};
 use crate::probes::ProbedBlock;
 use crate::strings::DataStrings;
 
@@ -32,21 +32,30 @@ pub struct GuestMap {
 }
 
 impl GuestMap {
-    /// `blocks` are those of `lowered`, whose first functions are those of `wasm`.
-    pub fn of(wasm: &[u8], lowered: &[u8], blocks: Vec<ProbedBlock>) -> anyhow::Result<Self> {
+    /// `blocks` are those of `module`, whose first functions are those of `wasm`.
+    pub fn of(wasm: &[u8], module: &PlainModule, blocks: Vec<ProbedBlock>) -> anyhow::Result<Self> {
+        let lowered = &module.plain;
         let base = adapter_memory_end(wasm).unwrap_or(0);
         let data =
             DataStrings::new(lowered, base, blocks.iter().flat_map(|it| &it.constants).copied())?;
-        let mapped = |ProbedBlock { body, constants, cases }| {
+        let mapped = |ProbedBlock { body, constants, cases, .. }| {
             let strings = constants.into_iter().flat_map(|constant| data.at(constant));
             let strings = strings.take(STRINGS_MAX).map(<[u8]>::to_vec).collect();
-            MappedBlock { function: body, strings, cases, is_changed: false }
+            MappedBlock { function: body, strings, cases, source: None, is_changed: false }
         };
         let mut functions = named_functions(wasm);
         let codes = FunctionCode::all_of(lowered, base, data.start(), &functions)?;
         let helper = NamedFunction { name: "a helper".to_owned(), ..NamedFunction::default() };
         functions.resize(codes.len(), helper);
-        let blocks = blocks.into_iter().map(mapped).collect();
+        let is_authors =
+            |it: &ProbedBlock| functions.get(it.body as usize).is_some_and(|it| it.is_authors);
+        let located =
+            blocks.iter().enumerate().filter(|(_, it)| module.has_own_offsets && is_authors(it));
+        let (indices, offsets): (Vec<_>, Vec<_>) = located.map(|(at, it)| (at, it.offset)).unzip();
+        let mut blocks: Vec<_> = blocks.into_iter().map(mapped).collect();
+        for (index, source) in indices.into_iter().zip(source_lines(wasm, offsets.into_iter())) {
+            blocks[index].source = source;
+        }
         Ok(Self { functions, codes, blocks, words: data.words() })
     }
 
@@ -76,6 +85,8 @@ pub struct MappedBlock {
     pub function: u32,
     pub strings: Vec<Vec<u8>>,
     pub cases: BranchCases,
+    /// The file and line of a block of the author.
+    pub source: Option<String>,
     /// Whether it is in a function of the author that another guest lacks.
     pub is_changed: bool,
 }

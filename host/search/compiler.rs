@@ -3,10 +3,10 @@
 use std::io;
 
 use anyhow::Context as _;
-use compute_rerun::NamedGuest;
+use compute_rerun::{NamedGuest, PlainModule};
 use compute_sandbox::isolation::CodeFile;
 use compute_sandbox::worker::{self, Bounds, ProcessPurpose};
-use compute_sandbox::{Admitted, CodeTier, CompileEngine, GateLimits, meter};
+use compute_sandbox::{CodeTier, CompileEngine};
 
 use crate::code_map::GuestMap;
 use crate::messages::{SearchChild, own_socket, receive, send};
@@ -40,9 +40,7 @@ pub fn serve() -> io::Result<()> {
 
 /// Compiles a module that has passed the gate, in this process.
 pub fn compile_with_probes(engine: &CompileEngine, wasm: &[u8]) -> anyhow::Result<ProbedCode> {
-    let admitted = Admitted::passed(&GateLimits::DEFAULT, wasm.into());
-    let lowered = admitted.lowered();
-    let plain = meter::lower(&lowered)?.map_or(lowered, Into::into);
-    let (probed, blocks) = instrument(&plain)?;
-    Ok((engine.compile(&probed)?, GuestMap::of(wasm, &plain, blocks)?))
+    let module = PlainModule::of(wasm)?;
+    let (probed, blocks) = instrument(&module.plain)?;
+    Ok((engine.compile(&probed)?, GuestMap::of(wasm, &module, blocks)?))
 }

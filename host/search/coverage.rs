@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use compute_interface::figures::{count, counted};
+use compute_rerun::NamedFunction;
 use serde::Serialize;
 
 use crate::code_map::{BlockSet, CodeMap};
-use crate::functions::NamedFunction;
 
 /// Functions that the text names for each guest.
 const SHOWN_MAX: usize = 10;

@@ -4,6 +4,7 @@
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
+use compute_rerun::NamedFunction;
 use compute_sandbox::digest::Digest;
 use compute_sandbox::meter::constant::{Constant, evaluate};
 use serde::{Deserialize, Serialize};
@@ -11,8 +12,6 @@ use wasmparser::{
     BinaryReader, ElementItems, ElementKind, FunctionBody, Global, Operator, Parser, Payload,
     TypeRef,
 };
-
-use crate::functions::NamedFunction;
 
 /// Limit on the functions of one shape with which a function is compared.
 const CANDIDATES_MAX: usize = 1 << 10;

@@ -18,8 +18,6 @@ const OUTPUT_BYTES_MAX: usize = 16 << 10;
 pub struct ProbedGuests<'a> {
     pub setup: &'a WorkerSetup,
     pub jobs: &'a [EngineJob],
-    /// The jobs of all guests for each other seed and time.
-    pub varied_jobs: &'a [EngineJob],
     pub reviewed_jobs: &'a [EngineJob],
     /// Those of the guests, and then those of the reviewed builds.
     pub programs: Vec<ProbedProgram>,
@@ -31,22 +29,6 @@ pub struct ProbedGuests<'a> {
 impl ProbedGuests<'_> {
     pub fn run(&mut self, input: &[u8], gas_max: Option<&[u64]>) -> ProbedTrial {
         self.run_and_read(input, gas_max, |_, _| {})
-    }
-
-    /// Returns whether a result changes with one of the first `values` other seeds and times.
-    pub fn varies(&mut self, input: &[u8], gas_max: Option<&[u64]>, values: usize) -> bool {
-        let Self { jobs, varied_jobs, setup, .. } = *self;
-        let mut fingerprints = |jobs| {
-            self.jobs = jobs;
-            let results = self.run(input, gas_max).results.into_iter();
-            Vec::from_iter(results.map(|it| Some(it.ok()?.fingerprint(&setup.rules))))
-        };
-        let first = fingerprints(jobs);
-        let mut others = varied_jobs.chunks(jobs.len()).take(values);
-        // Only the ordinary comparison can judge a run that the search has stopped.
-        let varies = first.contains(&None) || others.any(|it| fingerprints(it) != first);
-        self.jobs = jobs;
-        varies
     }
 
     pub fn run_and_read(

@@ -7,7 +7,6 @@
 mod branches;
 mod probes;
 mod strings;
-mod functions;
 mod function_code;
 mod code_map;
 mod features;

@@ -48,11 +48,6 @@ pub struct SearchTask {
 pub enum SearchWork {
     Run(Vec<u8>),
     Mutate(MutationBatch),
-    /// Runs the inputs with so many other seeds and times.
-    Vary {
-        inputs: Vec<Vec<u8>>,
-        values: usize,
-    },
     Triage(Vec<SuspectGroup>),
 }
 
@@ -106,8 +101,6 @@ pub struct SearchReply {
     pub proposals: Vec<InputProposal>,
     /// The number of mutations with each cause.
     pub causes: BTreeMap<FindingCause, u64>,
-    /// For each varied input, whether a result has changed.
-    pub varies: Vec<bool>,
     /// The result of triage.
     pub groups: Vec<SuspectGroup>,
     pub failure: Option<String>,

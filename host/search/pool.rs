@@ -26,8 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// All that a worker gets at its start.
 pub struct SearchedGuests {
     pub codes: Vec<CodeFile>,
-    /// One for each guest, and then the same for each other seed and time. The reviewed builds
-    /// follow, as their codes do.
+    /// One for each guest. The reviewed builds follow, as their codes do.
     pub jobs: Vec<EngineJob>,
     pub setup: WorkerSetup,
 }

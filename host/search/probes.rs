@@ -70,6 +70,8 @@ impl ProbeMemory<'_> {
 pub struct ProbedBlock {
     /// The index among the functions with a body.
     pub body: u32,
+    /// That of its first operator, in the module before the meter.
+    pub offset: u32,
     pub constants: Vec<u32>,
     pub cases: BranchCases,
 }
@@ -193,7 +195,8 @@ impl ProbeWriter<'_> {
             if !metered.is_empty() {
                 if begins_block(previous.as_ref(), &operator) {
                     self.count_block(&mut function.instructions());
-                    self.blocks.push(ProbedBlock { body: index, ..ProbedBlock::default() });
+                    let offset = origins[at].offset;
+                    self.blocks.push(ProbedBlock { body: index, offset, ..ProbedBlock::default() });
                 }
                 if let Some(ty) = compared_type(previous.as_ref(), &operator) {
                     let is_xor = matches!(operator, Operator::I32Xor | Operator::I64Xor);

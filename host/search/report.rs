@@ -67,10 +67,18 @@ pub struct SearchFinding {
     pub(crate) found_at: u64,
     /// The number of mutations with its cause, or of the kept inputs with its symptom.
     pub(crate) inputs: u64,
-    /// The function in which a costly run was most.
-    pub(crate) function: Option<String>,
+    #[serde(flatten)]
+    place: FindingPlace,
     #[serde(skip)]
     pub bytes: Vec<u8>,
+}
+
+#[derive(Default, Serialize)]
+pub struct FindingPlace {
+    /// The function in which a costly run was most.
+    pub function: Option<String>,
+    /// The file and line of the turning block.
+    pub source: Option<String>,
 }
 
 fn as_text<S: serde::Serializer>(path: &Path, to: S) -> Result<S::Ok, S::Error> {
@@ -98,11 +106,11 @@ impl SearchReport {
         kind: FindingKind,
         NumberedInput { number: found_at, bytes }: NumberedInput,
         inputs: u64,
-        function: Option<String>,
+        place: FindingPlace,
     ) {
         let path = format!("{}-{}", kind.name(), content_digits(&bytes)).into();
         if self.findings.iter().all(|other| other.bytes != bytes) {
-            self.findings.push(SearchFinding { kind, path, found_at, inputs, function, bytes });
+            self.findings.push(SearchFinding { kind, path, found_at, inputs, place, bytes });
         }
     }
 
@@ -214,7 +222,10 @@ impl SearchFinding {
             0 => format!("{}, from a file", self.path.display()),
             number => format!("{}, first at input {}", self.path.display(), count(number)),
         };
-        if let Some(function) = &self.function {
+        if let Some(source) = &self.place.source {
+            line += &format!(", at {source}");
+        }
+        if let Some(function) = &self.place.function {
             line += &format!(", in {function}");
         }
         if self.inputs > 1 {

@@ -1,23 +1,15 @@
 //! The last step of a search: the ordinary comparison runs the kept inputs, which cover the code,
-//! and all files of the corpus. It has the scripts, and it varies the seed and the time.
+//! and all files of the corpus. It has the scripts, and it varies the open choices.
 
 use std::collections::HashSet;
-use std::sync::Arc;
 
-use compute_compare::{ComparedInput, Comparison, ScreeningOptions, VARIED_INPUTS, content_digits};
+use compute_compare::{ComparedInput, Comparison, ScreeningOptions, content_digits};
 use compute_files::inputs::InputFile;
 
-use crate::campaign::{AHEAD_MIN, SearchCampaign};
+use crate::campaign::SearchCampaign;
 use crate::cause::FindingKind;
-use crate::messages::{INPUT_BYTES_MAX, NumberedInput, SearchWork};
-use crate::pool::{SearchPool, SearchedGuests};
-
-/// The inputs of one task. Longer ones would fill a message.
-const TASK_INPUTS: usize = 16;
-
-/// A small corpus gets more other seeds and times, as a small sample does.
-const RUNS_WANTED: usize = 256;
-const VALUES_MIN: usize = 2;
+use crate::messages::{INPUT_BYTES_MAX, NumberedInput};
+use crate::report::FindingPlace;
 
 struct ScreenedFile {
     number: u64,
@@ -29,7 +21,6 @@ impl SearchCampaign<'_> {
     /// come first, so that they stay the examples.
     pub(crate) fn screen(
         &mut self,
-        guests: &Arc<SearchedGuests>,
         comparison: &mut Comparison<'_>,
         findings: Vec<&ComparedInput>,
         files: Vec<&ComparedInput>,
@@ -60,12 +51,6 @@ impl SearchCampaign<'_> {
                 all.push(file);
             }
         }
-        if !has_script {
-            comparison.begin_phase("kept inputs with another seed or time", all.len());
-            let pool = SearchPool::start(guests, comparison.threads)?;
-            let mut varies = self.varies(pool, &all, options)?.into_iter();
-            all.retain(|_| varies.next() == Some(true));
-        }
 
         let inputs = all.iter().map(|file| file.input.clone()).collect();
         let seeds = std::mem::replace(&mut comparison.inputs, inputs);
@@ -76,34 +61,8 @@ impl SearchCampaign<'_> {
         for example in screening.examples {
             let kind = example.class.map_or(FindingKind::Dependence, FindingKind::of);
             let input = NumberedInput { number: all[example.index].number, bytes: example.bytes };
-            self.report.add_finding(kind, input, example.inputs, None);
+            self.report.add_finding(kind, input, example.inputs, FindingPlace::default());
         }
         Ok(())
-    }
-
-    /// Returns for each file whether a result changes with the seed or the time. The workers find
-    /// that out ten times as fast as the ordinary comparison, which then needs only those files.
-    fn varies(
-        &self,
-        mut pool: SearchPool,
-        files: &[ScreenedFile],
-        options: &ScreeningOptions<'_>,
-    ) -> anyhow::Result<Vec<bool>> {
-        let is_small_sample = options.sample.is_some_and(|sample| sample < VARIED_INPUTS);
-        let values = match is_small_sample {
-            true => usize::MAX,
-            false => RUNS_WANTED.div_ceil(files.len().max(1)).max(VALUES_MIN),
-        };
-        let mut varies = Vec::new();
-        let mut unsent = files.chunks(TASK_INPUTS);
-        loop {
-            for files in unsent.by_ref().take(AHEAD_MIN.saturating_sub(pool.waiting())) {
-                let inputs = files.iter().map(|file| file.input.read(INPUT_BYTES_MAX));
-                let inputs = inputs.collect::<Result<_, _>>()?;
-                pool.submit(self.task(SearchWork::Vary { inputs, values }));
-            }
-            let Some(reply) = pool.next(options.is_interrupted)? else { return Ok(varies) };
-            varies.extend(reply.varies);
-        }
     }
 }

@@ -20,7 +20,7 @@ use crate::coverage::SearchCoverage;
 use crate::messages::{INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, WorkerSetup};
 use crate::pool::{SearchPool, SearchedGuests};
 use crate::probes;
-use crate::report::{SearchEnd, SearchReport};
+use crate::report::{FindingPlace, SearchEnd, SearchReport};
 use crate::review::SearchReview;
 
 /// Without a limit of the user, the search ends at the first of these: after about a minute.
@@ -73,7 +73,8 @@ impl InputSearch {
         });
         let (codes, mut maps): (_, Vec<_>) = compiled.into_iter().collect::<anyhow::Result<_>>()?;
         maps.truncate(guests.len());
-        let job = |guest: &ComparedGuest, hidden| EngineJob {
+        let hidden = comparison.hidden();
+        let job = |guest: &ComparedGuest| EngineJob {
             observes: Some(comparison.rules.detail()),
             ..guest.job(&comparison.inputs[0].file, SliceSource::Bytes([].into()), hidden)
         };
@@ -82,10 +83,7 @@ impl InputSearch {
         let signatures = ComponentSummary::of(guests[0].guest.wasm()).functions;
         let review = review.map(SearchReview::setup);
         let setup = WorkerSetup { map: CodeMap::new(maps), rules, review, signatures };
-        let mut jobs = Vec::new();
-        for hidden in [comparison.hidden()].into_iter().chain(comparison.other_hidden()) {
-            jobs.extend(guests.iter().map(|guest| job(guest, hidden)));
-        }
+        let mut jobs: Vec<_> = guests.iter().map(|guest| job(guest)).collect();
         for (job, blocks) in jobs.iter().zip(&setup.map.guests) {
             // The limit applies to each memory of an instance.
             let needed = probes::memory_bytes(blocks.len());
@@ -94,7 +92,7 @@ impl InputSearch {
                 "recording the coverage needs a memory of {needed} bytes; raise --memory"
             );
         }
-        jobs.extend(reviewed.iter().map(|it| job(&it.build, comparison.hidden())));
+        jobs.extend(reviewed.iter().map(|it| job(&it.build)));
         Ok(Self {
             names: guests.iter().map(|it| it.guest.name.clone()).collect(),
             guests: Arc::new(SearchedGuests { codes, jobs, setup }),
@@ -161,7 +159,7 @@ impl InputSearch {
         let files = options.earlier.iter().filter(|it| !skipped.contains(&it.file.source));
         let (findings, files) = files.partition(|it| it.file.source.starts_with(options.findings));
         let screening = ScreeningOptions { is_interrupted, ..options.screening };
-        let screened = campaign.screen(&self.guests, comparison, findings, files, &screening);
+        let screened = campaign.screen(comparison, findings, files, &screening);
         let SearchCampaign { corpus, mut report, .. } = campaign;
         screened.unwrap_or_else(|error| report.fail(error));
         report.kept = corpus.shortest_first(|kept| !kept.is_suspect());
@@ -207,7 +205,11 @@ impl InputSearch {
             let place = cause.place.filter(|_| cause.kind == FindingKind::Costly);
             let place = place.filter(|block| (*block as usize) < map.blocks.len());
             let function = place.map(|block| map.function_of(block).name.clone());
-            report.add_finding(cause.kind, example, mutations.all, function);
+            // The last guest is the new build.
+            let turns = cause.turning_blocks.iter().filter_map(|it| map.blocks.get(*it as usize));
+            let source = turns.rev().find_map(|block| block.source.clone());
+            let place = FindingPlace { function, source };
+            report.add_finding(cause.kind, example, mutations.all, place);
         }
         if campaign.corpus.has_lost_causes && report.findings.is_empty() {
             report.fail(anyhow!(

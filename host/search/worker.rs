@@ -64,14 +64,11 @@ pub fn serve() -> io::Result<()> {
         let setup: &WorkerSetup = &receive(&socket)?;
         let arguments =
             FunctionArguments::of(&setup.signatures, &series.jobs[0].inputs.settings.args);
-        let reviewed = setup.review.iter().flat_map(|it| &it.replaced).flatten().count();
-        let (jobs, reviewed_jobs) = series.jobs.split_at(series.jobs.len() - reviewed);
-        let (jobs, varied_jobs) = jobs.split_at(setup.map.guests.len());
+        let (jobs, reviewed_jobs) = series.jobs.split_at(setup.map.guests.len());
         let mut worker = SearchWorker {
             guests: ProbedGuests {
                 setup,
                 jobs,
-                varied_jobs,
                 reviewed_jobs,
                 programs,
                 runner: SeriesRunner::default(),
@@ -109,10 +106,6 @@ impl SearchWorker<'_> {
                 self.consider(NumberedInput { number: 0, bytes }, &trial, &usual);
             }
             SearchWork::Mutate(batch) => self.mutate(batch, &usual, gas_max),
-            SearchWork::Vary { inputs, values } => {
-                let varies = inputs.iter().map(|it| self.guests.varies(it, gas_max, values));
-                self.reply.varies = varies.collect();
-            }
             SearchWork::Triage(suspects) => {
                 let triage = SuspectTriage { guests: &mut self.guests, usual, gas_max };
                 self.reply.groups = triage.run(suspects);

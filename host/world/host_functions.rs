@@ -116,7 +116,8 @@ macro_rules! bind_wasi_functions {
                 host_call($access(guest), state, stringify!($name), &arguments, |call| {
                     call.begin_world()?;
                     let result = call.$name($($argument),*);
-                    $result(call.noting_limits(result))
+                    let result = call.noting_limits(result);
+                    $result(call.check_stop().and(result))
                 })
             },
         )?;

@@ -37,6 +37,8 @@ pub mod memory;
 pub mod input;
 // The standard streams as one transcript.
 pub mod streams;
+// The choices that a job pins, and their variation.
+pub mod choice;
 // Files, clock and random bytes of a run.
 pub mod world;
 // Ways to raise a limit, as messages name them.

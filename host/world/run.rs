@@ -6,6 +6,7 @@ use compute_meter::{MeterState, UNALIGNED_ATOMIC, UNSHARED_WAIT};
 use serde::{Deserialize, Serialize};
 
 use super::abi::HostState;
+use super::choice::Choice;
 use super::interrupt::{HostFailure, HostInterrupt};
 use super::invocation::Invocation;
 use super::outcome::{Outcome, Trap};
@@ -37,6 +38,8 @@ pub struct LastState {
     pub met: MetLimits,
     /// The calls that had not returned, the last one first, if the engine records them.
     pub stack: Vec<MeteredFrame>,
+    /// The number of events of each choice that the module's code can vary, if the run varies any.
+    pub code_events: Vec<(Choice, u64)>,
 }
 
 /// A place in a metered module.
@@ -69,7 +72,7 @@ impl GuestEnd {
         remarks::append(&mut log, outcome, &limits, &met, unkept);
         let trace = tracer.map(Tracer::finish);
         let has_read = world.as_deref().map(World::has_read).unwrap_or_default();
-        let last_state = LastState { world, met, stack: Vec::new() };
+        let last_state = LastState { world, met, ..LastState::default() };
         Self { outcome, committed, output, log, usage, has_read, trace, last_state }
     }
 

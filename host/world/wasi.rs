@@ -3,6 +3,7 @@
 
 mod calls;
 mod files;
+mod listing;
 mod transfer;
 mod paths;
 mod poll;

@@ -10,6 +10,7 @@ mod archive;
 mod changes;
 mod builder;
 mod scratch;
+mod varied;
 
 use std::sync::Arc;
 
@@ -34,6 +35,7 @@ pub use compute_primitives::settings::{
 pub use compute_primitives::version::WorldVersion;
 
 use crate::asset::{Asset, root_tree_of};
+use crate::choice::{Choice, EventCounts, Variation};
 use crate::digest::Digest;
 use crate::streams::StandardStream;
 
@@ -65,12 +67,14 @@ pub struct WorldStart {
     pub random_key: Option<Digest>,
     /// The settings that are new for each run, so that no snapshot may depend on them.
     pub unpinned: SeedAndTime,
+    /// Only a comparison varies anything. Such a run has no proof, and uses no snapshot.
+    pub variation: Variation,
 }
 
 impl WorldStart {
     /// Returns the random bytes of the run.
-    fn random(&self) -> blake3::OutputReader {
-        let key = match (self.settings.seed, self.random_key) {
+    fn random(&self, seed: Option<u64>) -> blake3::OutputReader {
+        let key = match (seed, self.random_key) {
             (Some(seed), _) => Digest::in_domain("compute-host world seed v1", &seed.to_le_bytes()),
             (None, key) => key.unwrap_or_else(|| Digest::of(b"")),
         };
@@ -126,6 +130,11 @@ pub struct World {
     /// Whether the program has listed `/in`, or has looked up a name there.
     #[serde(skip)]
     pub knows_input_name: bool,
+    #[serde(skip)]
+    pub events: EventCounts,
+    /// The last node that the program has not created itself.
+    #[serde(skip)]
+    last_job_inode: Inode,
 }
 
 impl World {
@@ -141,6 +150,8 @@ impl World {
             knows_time: false,
             is_network_missed: false,
             knows_input_name: false,
+            events: EventCounts::default(),
+            last_job_inode: 0,
             start,
         };
         // A new tree has space for all of this. A name that cannot be an entry is left out.
@@ -156,16 +167,6 @@ impl World {
     /// Returns whether the program has read random bytes, and the real time.
     pub const fn has_read(&self) -> SeedAndTime {
         SeedAndTime { seed: self.random_bytes.is_some(), time: self.knows_time }
-    }
-
-    /// Returns the number of random bytes that the program has read.
-    pub fn random_bytes(&self) -> u64 {
-        self.random_bytes.unwrap_or(0)
-    }
-
-    /// Returns the time that has passed by readings of a clock, and by sleep.
-    pub const fn elapsed_ns(&self) -> u64 {
-        self.elapsed_ns
     }
 
     /// Returns the paths of at most `paths_max` written files that are not in the output.
@@ -294,7 +295,11 @@ impl World {
             FileTime::Absolute(ns) => ns,
             FileTime::SinceStart(ns) => {
                 self.knows_time = true;
-                self.start.settings.time_unix_ms.saturating_mul(1_000_000).saturating_add(ns)
+                let mut start_ms = self.start.settings.time_unix_ms;
+                if self.is_varied(Choice::Time) {
+                    start_ms = self.start.variation.time_unix_ms(start_ms);
+                }
+                start_ms.saturating_mul(1_000_000).saturating_add(ns)
             }
         }
     }
@@ -310,10 +315,12 @@ impl World {
     /// Returns the time of a clock, which the program learns, without letting time pass.
     pub(crate) fn clock(&mut self, id: u32) -> Result<u64, Errno> {
         check_clock(id)?;
-        Ok(match id {
-            REAL_TIME => self.read_time(self.now()),
-            _ => MONOTONIC_START_NS.saturating_add(self.elapsed_ns),
-        })
+        let elapsed_ns = self.read_elapsed_ns();
+        if id != REAL_TIME {
+            return Ok(MONOTONIC_START_NS.saturating_add(elapsed_ns));
+        }
+        self.meet(Choice::Time);
+        Ok(self.read_time(FileTime::SinceStart(elapsed_ns)))
     }
 
     pub(crate) const fn elapse(&mut self, ns: u64) {
@@ -321,8 +328,13 @@ impl World {
     }
 
     pub(crate) fn fill_random(&mut self, bytes: &mut [u8]) {
+        let mut seed = self.start.settings.seed;
+        if self.meet(Choice::Seed) {
+            seed = seed.map(|seed| self.start.variation.seed(seed));
+            self.random = None;
+        }
         let random = self.random.get_or_insert_with(|| {
-            let mut random = self.start.random();
+            let mut random = self.start.random(seed);
             random.set_position(self.random_bytes.unwrap_or(0));
             random
         });

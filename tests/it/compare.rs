@@ -2,6 +2,7 @@
 
 mod accepted;
 mod changes;
+mod choices;
 mod classes;
 mod expected;
 mod planted;
@@ -33,12 +34,18 @@ fn saving_guest(here: &Workplace, name: &str, text: &str, path: &str, body: &str
         (func $span (param i32 i32) (result i32 i32 i32)
           (i32.store (i32.const 8) (local.get 0)) (i32.store (i32.const 12) (local.get 1))
           (i32.const 8) (i32.const 1) (i32.const 16))
-        (func $say (param i32)
-          (drop (call $fd_write (local.get 0) (call $span (i32.const 256) (i32.const {})))))
-        (func $show (param i32)
-          (drop (call $fd_write (i32.const 1) (call $span (i32.const 1024) (local.get 0)))))
+        (func $write (param $fd i32) (param $at i32) (param $left i32)
+          (loop
+            (br_if 1
+              (call $fd_write (local.get $fd) (call $span (local.get $at) (local.get $left))))
+            (local.set $at (i32.add (local.get $at) (i32.load (i32.const 16))))
+            (br_if 0 (local.tee $left (i32.sub (local.get $left) (i32.load (i32.const 16)))))))
+        (func $say (param i32) (call $write (local.get 0) (i32.const 256) (i32.const {})))
+        (func $show (param i32) (call $write (i32.const 1) (i32.const 1024) (local.get 0)))
         (func $read (result i32)
-          (drop (call $fd_read (i32.const 0) (call $span (i32.const 1024) (i32.const 60000))))
+          (call $span (i32.const 1024) (i32.const 60000)) (drop) (drop) (drop)
+          (drop (call $fd_pread (i32.const 0) (i32.const 8) (i32.const 1) (i64.const 0)
+            (i32.const 16)))
           (i32.load (i32.const 16)))
         (func $has (param i32) (result i32) (local $at i32)
           (loop
@@ -177,13 +184,13 @@ fn a_dependence_on_a_hidden_input_is_reported() {
     }
     let time_of_file = "(drop (call $fd_filestat_get (i32.const 0) (i32.const 976)))";
     for (body, hidden) in [
-        (if_long(RANDOM), "seed"),
-        (format!("{READ} {CLOCK} {SHOW}"), "time"),
-        (format!("{READ} {time_of_file} {SHOW}"), "time"),
+        (if_long(RANDOM), "the seed"),
+        (format!("{READ} {CLOCK} {SHOW}"), "the time"),
+        (format!("{READ} {time_of_file} {SHOW}"), "inodes or file times"),
     ] {
         guest(&here, "old", "debug", &body);
         guest(&here, "new", "release", &body);
-        let warning = format!("warning: the result of new.wat depends on the {hidden}");
+        let warning = format!("warning: the result of new.wat depends on {hidden}");
         says(&here.run("compare old.wat new.wat in"), 0, &[&warning, "agree: but only"]);
         says(&here.run(&VERIFY.replace("a.txt", "long.txt")), 0, &[&warning]);
         says(&here.run("verify new.wat in/long.txt --engines wasmi"), 0, &[&warning]);
@@ -195,7 +202,7 @@ fn a_dependence_on_a_hidden_input_is_reported() {
     guest(&here, "new", "", &format!("{RANDOM} {CLOCK} (drop (call $read)) {SAVE}"));
     let harmless = report(&here, "new.wat in --strict --output-from tree");
     assert_eq!((&harmless["verdict"], &harmless["warnings"]), (&json!("agree"), &json!([])));
-    assert_eq!(harmless["varied"][0], json!({ "name": "seed", "inputs": 8 }));
+    assert_eq!(harmless["varied"][0], json!({ "name": "seed", "inputs": 43 }));
 }
 
 #[test]
@@ -234,5 +241,4 @@ fn an_option_decides_between_guest_and_input() {
     here.run("compare in/a.txt in/b.txt").is_error("name the guests first");
     here.run("compare copy.wat missing").is_error("cannot open input `missing`");
     here.run("compare copy.wat in --invoke f").is_error("cannot invoke `f`");
-    here.run("compare copy.wat in --shrink").is_error("needs two guests");
 }

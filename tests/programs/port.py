@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Follows the port in docs/compare.md, and finds each excerpt in the output. Usage: port.py NODE"""
+"""Follows the examples in docs/compare.md, and finds each excerpt in the output. Usage: port.py NODE"""
 
 import re
 import subprocess
@@ -19,7 +19,7 @@ if __name__ == "__main__":
         # A busy machine must not end the budget.
         script = script.replace("--shrink=", "--shrink-budget 1h --shrink=")
         printed = subprocess.check_output(["bash", "-c", script, node.program], cwd=node.work, env=node.env, text=True)
-        assert len(steps) == 3
+        assert len(steps) == 4
         rest = printed
         for _, shown in steps:
             for excerpt in shown.split("...\n"):

@@ -145,7 +145,6 @@ impl SearchArgs {
             earlier,
             findings: &self.corpus.clone().unwrap_or_default().join(FINDINGS),
             screening: ScreeningOptions {
-                sample: report.sample,
                 accepted: &report.accepted,
                 is_interrupted: &|| IS_INTERRUPTED.load(Ordering::Relaxed),
             },

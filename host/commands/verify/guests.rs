@@ -25,6 +25,7 @@ use compute_layout::Verdict;
 use compute_remote::Session;
 use compute_rerun::{GuestReader, JobInputs, NamedGuest, Verifier};
 use compute_sandbox::EngineKind;
+use compute_sandbox::examine::{Choice, Choices};
 use compute_verifier::HeldFiles;
 
 pub fn compare(
@@ -147,7 +148,7 @@ fn refuse(why: &str, args: &VerifyArgs) -> anyhow::Result<ExitStatus> {
     Ok(ExitStatus::No)
 }
 
-/// Compares the guests with other seeds and times.
+/// Compares the guests with other seeds and times, also those of files.
 fn vary_world(
     verifier: &Verifier,
     guests: &[NamedGuest],
@@ -166,6 +167,7 @@ fn vary_world(
         options: Vec::new(),
     };
     let file = InputFile::named(name);
+    let allowed = Choices::ALL - Choices::of(&[Choice::Seed, Choice::Time, Choice::Metadata]);
     let comparison = Comparison {
         verifier,
         expected: None,
@@ -175,7 +177,7 @@ fn vary_world(
             file,
             slice: inputs.slice.clone(),
         }],
-        rules: ComparisonRules { chosen_time_ms, ..ComparisonRules::default() },
+        rules: ComparisonRules { chosen_time_ms, allowed, ..ComparisonRules::default() },
         threads: 1,
         bar: ProgressBar::hidden(),
     };

@@ -73,7 +73,7 @@ impl Comparison<'_> {
         }
         let failing = (0..first).filter(|index| {
             let is_refused = matches!(report.inputs[*index].verdict, Verdict::Disagree(_));
-            is_refused && records[*index].trial.hidden == self.hidden()
+            is_refused && !records[*index].trial.is_varied()
         });
         for index in Vec::from_iter(failing.take(HINTS_MAX)) {
             let Ok(content) = self.inputs[index].read(SHRUNK_BYTES_MAX) else { continue };

@@ -10,7 +10,7 @@ use compute_sandbox::Outcome;
 use super::accepted::Acceptance;
 use super::gaps::{ComparisonGap, GapRefusal};
 use super::inputs::InputCounts;
-use super::{ComparisonReport, NamedDependence, ReportOptions};
+use super::{ComparisonReport, ReportOptions};
 use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineSample;
 
@@ -107,9 +107,7 @@ impl Comparison<'_> {
             remarks.extend((count > 0).then(|| format!("{} {state}", counted(count, noun))));
         }
         remarks.extend(self.rules.tolerance.map(|it| format!("within --tolerance {it}")));
-        if !report.dependences.is_empty() {
-            remarks.push("but only with the same seed and time; --strict refuses that".to_owned());
-        }
+        remarks.extend(report.remark_on_dependences());
         remarks.extend(summary(gaps, GapRefusal::Never).map(|gaps| format!("but {gaps}")));
         if let Some(gaps) = summary(gaps, GapRefusal::WithRequireAll) {
             remarks.push(format!("but {gaps}; --require-all refuses that"));
@@ -134,10 +132,8 @@ impl ComparisonReport {
             Verdict::Disagree(format!("the results differ for {different} of {inputs}"))
         } else if trapped > 0 && options.search.is_some() {
             Verdict::Disagree(format!("a guest traps on {trapped} of {inputs}"))
-        } else if options.is_strict
-            && let Some(NamedDependence { guest, on, .. }) = self.dependences.first()
-        {
-            Verdict::Disagree(format!("the result of {guest} depends on the {}", on.name()))
+        } else if let Some(why) = self.dependences.iter().find_map(|it| it.objection(options)) {
+            Verdict::Disagree(why)
         } else if stopped == 0 || matches!(of_gas, Some(Verdict::Disagree(_))) {
             of_gas.filter(|verdict| *verdict != Verdict::Agree)?
         } else {

@@ -1,16 +1,21 @@
 //! `Coverage`: all that a comparison has examined, and all that it has not.
 
+use std::collections::BTreeMap;
+use std::fmt;
+
 use compute_interface::figures::counted;
+use compute_sandbox::examine::{Choice, Choices};
 use compute_sandbox::{Asset, OutputSource};
 use serde::{Serialize, Serializer};
 
+use crate::choices::{OF_BUILD, names_of};
 use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineSample;
 use crate::guest::ComparedGuest;
-use crate::hidden::{HiddenInput, Variations};
 use crate::numbers::Tolerance;
 use crate::result::KnownFiles;
 use crate::rules::Aspect;
+use crate::variations::Variations;
 
 #[derive(Serialize)]
 pub struct Coverage {
@@ -27,7 +32,8 @@ pub struct Coverage {
     pub not_compared: Vec<String>,
     pub seed: u64,
     pub time: String,
-    pub varied: Vec<VariedInputs>,
+    varied: Vec<VariedInputs>,
+    pub not_varied: Vec<UnvariedChoices>,
     pub guests: Vec<GuestEngines>,
 }
 
@@ -36,9 +42,27 @@ fn relative_part<S: Serializer>(tolerance: &Option<Tolerance>, to: S) -> Result<
 }
 
 #[derive(Serialize)]
-pub struct VariedInputs {
-    pub name: HiddenInput,
-    pub inputs: usize,
+struct VariedInputs {
+    name: Choice,
+    inputs: usize,
+}
+
+#[derive(Serialize)]
+pub struct UnvariedChoices {
+    names: Vec<Choice>,
+    /// Empty for all guests.
+    guests: Vec<String>,
+    why: &'static str,
+}
+
+impl fmt::Display for UnvariedChoices {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&names_of(self.names.iter().copied().collect()))?;
+        if !self.guests.is_empty() {
+            write!(f, " of {}", self.guests.join(", "))?;
+        }
+        write!(f, " ({})", self.why)
+    }
 }
 
 #[derive(Serialize)]
@@ -61,7 +85,7 @@ impl Coverage {
         variations: &Variations,
         samples: &[EngineSample],
     ) -> Self {
-        let varied = variations.sampled.iter().map(|&(name, inputs)| VariedInputs { name, inputs });
+        let varied = variations.varied.iter().map(|(&name, &inputs)| VariedInputs { name, inputs });
         let mut coverage = Self {
             compared: comparison.rules.aspects.clone(),
             tolerance: comparison.rules.tolerance,
@@ -76,6 +100,7 @@ impl Coverage {
             seed: comparison.hidden().seed,
             time: comparison.hidden().time(),
             varied: varied.collect(),
+            not_varied: unvaried(comparison, variations),
             guests: Vec::new(),
         };
         let mut unrecorded = comparison.rules.aspects.clone();
@@ -92,18 +117,26 @@ impl Coverage {
         }
         for (side, guest) in comparison.guest_sides() {
             coverage.add_guest(guest, records.len(), samples.iter().filter(|it| it.side == side));
-            let is_lost = |varied: &&TrialRecord| {
-                varied.sides[side].is_none() && records[varied.trial.input].sides[side].is_some()
-            };
-            if let lost @ 1.. = variations.records.iter().filter(is_lost).count() {
-                let runs = counted(lost as u64, "run");
-                coverage.not_compared.push(format!(
-                    "{runs} of {} with another seed or time, which met a limit",
-                    guest.guest.name
-                ));
+            for ((_, choice), lost) in variations.lost.iter().filter(|(key, _)| key.0 == side) {
+                let (runs, name) = (counted(*lost, "run"), &guest.guest.name);
+                let omission = format!("{runs} of {name} that varied {}", choice.name());
+                coverage.not_compared.push(omission + ", and met a limit");
             }
         }
         coverage
+    }
+
+    /// Returns a line for the choices that were varied for the same number of inputs.
+    pub fn varied_lines(&self) -> Vec<String> {
+        let mut groups: BTreeMap<usize, Choices> = BTreeMap::new();
+        for VariedInputs { name, inputs } in &self.varied {
+            let group = groups.entry(*inputs).or_default();
+            *group = *group | (*name).into();
+        }
+        let line = |(inputs, choices): (usize, Choices)| {
+            format!("{} for {}", names_of(choices), counted(inputs as u64, "input"))
+        };
+        groups.into_iter().rev().map(line).collect()
     }
 
     fn add_guest<'a>(
@@ -129,6 +162,38 @@ impl Coverage {
         }
         self.guests.push(GuestEngines { guest: name.clone(), engines });
     }
+}
+
+/// Returns the choices that a guest may have met, but that were not varied.
+fn unvaried(comparison: &Comparison<'_>, variations: &Variations) -> Vec<UnvariedChoices> {
+    let allowed = comparison.rules.allowed;
+    let mut all: Vec<UnvariedChoices> = Vec::new();
+    for (side, guest) in comparison.guest_sides() {
+        let found = variations.code_choices.get(&side);
+        let lacking = found.map(|found| guest.variable(OF_BUILD) - *found).unwrap_or_default();
+        let stack = Choices::from(Choice::Stack);
+        let unfound =
+            [(lacking & stack, "found no frames"), (lacking - stack, "found no `malloc`")];
+        for (choices, why) in guest.fixed_choices().into_iter().chain(unfound) {
+            let names = Vec::from_iter((choices - allowed).iter());
+            let guest = guest.guest.name.clone();
+            match all.iter_mut().find(|it| it.why == why) {
+                Some(UnvariedChoices { guests, .. }) if !names.is_empty() => guests.push(guest),
+                None if !names.is_empty() => {
+                    all.push(UnvariedChoices { names, guests: vec![guest], why });
+                }
+                _ => {}
+            }
+        }
+    }
+    for unvaried in all.iter_mut().filter(|it| it.guests.len() == comparison.guests.len()) {
+        unvaried.guests.clear();
+    }
+    if !allowed.is_empty() {
+        let names = allowed.iter().collect();
+        all.push(UnvariedChoices { names, guests: Vec::new(), why: "--allow" });
+    }
+    all
 }
 
 /// Returns the products of the guests that were not compared.

@@ -1,13 +1,13 @@
 //! The choice of the differences that a report explains.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 
 use super::{ComparisonReport, ReportOptions};
 use crate::comparison::{Comparison, TrialRecord};
 use crate::engines::EngineFault;
 use crate::explanation::{ExplainedSide, Explanation};
 use crate::shrink::ShrinkBudget;
-use crate::symptom::Symptom;
+use crate::symptom::{ShrunkResults, Symptom};
 
 impl Comparison<'_> {
     pub(super) fn explain_fault(&self, fault: &EngineFault, name: &str) -> Explanation {
@@ -29,6 +29,7 @@ impl Comparison<'_> {
             index: fault.input,
             input: input.display().to_string(),
             why: fault.sentence(name),
+            places: Vec::new(),
             aspects: Vec::new(),
             sides: Vec::from_iter(side),
             diff: Vec::new(),
@@ -53,8 +54,7 @@ impl Comparison<'_> {
         let mut seen: HashMap<Symptom, usize> = HashMap::new();
         let mut ranked = Vec::new();
         for (record, symptom) in named.iter().flat_map(with_symptoms) {
-            let is_found =
-                record.trial.hidden == self.hidden() && chosen.iter().any(|(_, it)| *it == symptom);
+            let is_found = !record.trial.is_varied() && chosen.iter().any(|(_, it)| *it == symptom);
             if !is_found && (!symptom.aspects.is_empty() || options.shrink_budget.is_some()) {
                 let rank = seen.entry(symptom.clone()).or_default();
                 ranked.push((*rank, (record, symptom)));
@@ -74,8 +74,7 @@ impl Comparison<'_> {
     ) {
         let ranked = self.to_explain(records, options, report);
         self.begin_phase("differences examined", ranked.len());
-        let mut file_names = HashSet::new();
-        for (number, (record, symptom)) in (1..).zip(ranked) {
+        for (record, symptom) in ranked {
             let mut mismatches = record.judgement.mismatches.iter();
             let why = match mismatches.find(|it| it.sides[..] == symptom.sides) {
                 Some(mismatch) => mismatch.sentence(&self.side_names()),
@@ -85,21 +84,34 @@ impl Comparison<'_> {
             let why = why + &self.variation_of(record.trial);
             let mut explanation = self.explain(record, &symptom.sides, why);
             if let Some(time) = options.shrink_budget {
-                match self.explain_shrunk(record, &symptom, ShrinkBudget::of_time(time)) {
-                    Ok(mut shrunk) => {
-                        if !file_names.insert(shrunk.name.clone()) {
-                            shrunk.name = format!("{number}-{}", shrunk.name.display()).into();
-                        }
-                        explanation.shrunk = Some(shrunk);
-                    }
-                    Err(error) => {
-                        let input = &explanation.input;
-                        report.warnings.push(format!("cannot shrink `{input}`: {error:#}"));
-                    }
-                }
+                let shrunk = self.shrink(record, &symptom, ShrinkBudget::of_time(time));
+                self.add_shrunk(shrunk, &mut explanation, report);
             }
             report.differences.push(explanation);
             self.bar.inc(1);
+        }
+    }
+
+    /// Gives the shrunk input to an explanation that is not yet in the report, under a new name.
+    pub(super) fn add_shrunk(
+        &self,
+        shrunk: anyhow::Result<ShrunkResults>,
+        explanation: &mut Explanation,
+        report: &mut ComparisonReport,
+    ) {
+        match shrunk {
+            Ok(results) => {
+                let mut shrunk = self.explain_shrunk(explanation.index, results);
+                let earlier: Vec<_> = report.explanations().flat_map(|it| &it.shrunk).collect();
+                if earlier.iter().any(|other| other.name == shrunk.name) {
+                    shrunk.name = format!("{}-{}", earlier.len() + 1, shrunk.name.display()).into();
+                }
+                explanation.shrunk = Some(shrunk);
+            }
+            Err(error) => {
+                let input = &explanation.input;
+                report.warnings.push(format!("cannot shrink `{input}`: {error:#}"));
+            }
         }
     }
 }

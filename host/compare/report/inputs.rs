@@ -21,6 +21,9 @@ pub struct InputVerdict {
     /// Whether all sides have the same result. The verdict may object to that result.
     #[serde(skip)]
     pub(super) is_equal: bool,
+    /// Whether only a dependence fails it.
+    #[serde(skip)]
+    pub(super) is_dependent: bool,
     /// The most that a side has used.
     #[serde(skip)]
     pub gas: u64,
@@ -45,6 +48,8 @@ pub struct InputCounts {
     pub trapped: u64,
     pub unread: u64,
     pub different: u64,
+    /// Only a dependence fails these.
+    pub dependent: u64,
     /// A side has no result.
     pub stopped: u64,
     pub accepted: u64,
@@ -62,6 +67,7 @@ impl InputCounts {
             } += 1;
             *match (input.is_equal, input.class) {
                 _ if input.is_accepted() => &mut counts.accepted,
+                _ if input.is_dependent => &mut counts.dependent,
                 (false, _) if matches!(input.verdict, Verdict::Disagree(_)) => {
                     &mut counts.different
                 }
@@ -104,6 +110,7 @@ impl Comparison<'_> {
             is_rejected: is_equal && class == RunClass::Rejected,
             acceptance: None,
             is_equal,
+            is_dependent: false,
             gas: record.sides.iter().flatten().filter_map(|side| side.gas).max().unwrap_or(0),
         }
     }

@@ -81,7 +81,7 @@ impl ComparisonReport {
              skipped=\"{skipped}\" time=\"0\">\n"
         );
         for (index, case) in cases.iter().enumerate() {
-            let explained = self.differences.iter().filter(|it| it.index == index);
+            let explained = self.explanations().filter(|it| it.index == index);
             let details: String = explained.map(explanation_text).collect();
             xml += &case.markup(&class, &details).into_string();
         }

@@ -57,6 +57,10 @@ fn command(to: &mut String, pieces: &[String]) {
 pub fn explanation_text(explanation: &Explanation) -> String {
     let mut text = String::new();
     wrap(&mut text, "", 4, &format!("{}: {}", explanation.input, explanation.why));
+    // A path stays in one piece, so that an editor can open it.
+    for place in &explanation.places {
+        text += &format!("  {place}\n");
+    }
     for (index, side) in explanation.sides.iter().enumerate() {
         let sign = if index == 0 || explanation.aspects.is_empty() { "  - " } else { "  + " };
         wrap(&mut text, sign, 6, &format!("{}: {}", side.name, side.outcome));
@@ -96,7 +100,7 @@ pub fn explanation_text(explanation: &Explanation) -> String {
 impl ComparisonReport {
     /// Returns the text before the [conclusion](Self::conclusion).
     pub fn body(&self) -> String {
-        let mut sections: Vec<_> = self.differences.iter().map(explanation_text).collect();
+        let mut sections: Vec<_> = self.explanations().map(explanation_text).collect();
         sections.extend([self.other_inputs(), self.summary()]);
         sections.retain(|section| !section.is_empty());
         sections.join("\n")
@@ -104,7 +108,7 @@ impl ComparisonReport {
 
     /// Lists the inputs that neither agree nor have an explanation, by their reasons.
     fn other_inputs(&self) -> String {
-        let explained: HashSet<_> = self.differences.iter().map(|it| it.index).collect();
+        let explained: HashSet<_> = self.explanations().map(|it| it.index).collect();
         let mut groups: Vec<(&Verdict, Vec<&str>)> = Vec::new();
         let mut unlisted = 0;
         for (index, input) in self.inputs.iter().enumerate() {
@@ -145,11 +149,9 @@ impl ComparisonReport {
         rows(&mut text, "compared", [Aspect::list(&coverage.compared)].into_iter().chain(numbers));
         rows(&mut text, "not compared", coverage.not_compared.clone());
         rows(&mut text, "left out", self.left_out.iter().map(ToString::to_string));
-        let mut world = format!("--seed {} --time {}", coverage.seed, coverage.time);
-        for varied in &coverage.varied {
-            world += &format!("; {} with another {}", varied.inputs, varied.name.name());
-        }
-        rows(&mut text, "world", [world]);
+        rows(&mut text, "world", [format!("--seed {} --time {}", coverage.seed, coverage.time)]);
+        rows(&mut text, "varied", coverage.varied_lines());
+        rows(&mut text, "not varied", coverage.not_varied.iter().map(ToString::to_string));
         rows(&mut text, "engines", self.engine_lines());
         rows(&mut text, "gas", self.gas_lines());
         for (label, lines) in &self.more_rows {
@@ -194,6 +196,7 @@ impl ComparisonReport {
         ]);
         let others = [
             (counts.different, "different"),
+            (counts.dependent, "with a dependence"),
             (counts.stopped, "undecided"),
             (counts.accepted, "accepted"),
         ];

@@ -334,6 +334,7 @@ impl Worker<'_> {
             settings: start.world.unwrap_or_default().into(),
             random_key: start.random_key.map(Digest::from),
             unpinned: start.unpinned,
+            ..WorldStart::default()
         };
         let listener = start.is_streamed.then(|| {
             let channel = self.channel.clone();

@@ -46,6 +46,15 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         result
     }
 
+    /// Traps if the last call has reached the stop of a variation.
+    pub fn check_stop(&mut self) -> WasiResult<()> {
+        let output_bytes = self.run.output.len() as u64;
+        if self.run.world().is_at_stop(output_bytes) {
+            return Err(Outcome::Trap(crate::outcome::Trap::Unreachable).into());
+        }
+        Ok(())
+    }
+
     pub(super) fn write_bytes(&mut self, ptr: u32, bytes: &[u8]) -> WasiResult<()> {
         self.bytes_mut(ptr, bytes.len() as u32)?.copy_from_slice(bytes);
         Ok(())
@@ -117,7 +126,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn clock_res_get(&mut self, id: u32, resolution: u32) -> WasiResult<()> {
         self.pay(8, 0)?;
         check_clock(id)?;
-        self.write_bytes(resolution, &1_000_u64.to_le_bytes())
+        let ns = self.run.world().coarse_resolution_ns().unwrap_or(1_000);
+        self.write_bytes(resolution, &ns.to_le_bytes())
     }
 
     pub fn clock_time_get(&mut self, id: u32, _precision: u64, time: u32) -> WasiResult<()> {

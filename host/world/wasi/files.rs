@@ -1,6 +1,7 @@
 //! Calls on open descriptors.
 
 use crate::abi::{HostCall, HostState};
+use crate::choice::Choice;
 use crate::memory::GuestMemory;
 use crate::world::{
     Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, FileTime, Inode, OutputSource, ROOT,
@@ -29,15 +30,7 @@ const LIST_RIGHT: u64 = 1 << 14;
 /// Bytes by which a file grows for each unit of gas. They need new memory of the host.
 pub const NEW_BYTES_PER_UNIT: u64 = 8;
 
-/// Gas to find the position in a directory where a listing begins.
-const LISTING_GAS: u64 = 256;
-/// Bytes of a listing for which memory is reserved at once.
-const LISTED_BYTES: u32 = 4_096;
-/// Bytes of the shortest entry of a listing, and the gas for each.
-const ENTRY_BYTES: u64 = 24;
-const ENTRY_GAS: u64 = 16;
-
-const fn file_type(kind: ContentKind) -> u8 {
+pub const fn file_type(kind: ContentKind) -> u8 {
     match kind {
         ContentKind::Directory => DIRECTORY,
         ContentKind::Link => SYMBOLIC_LINK,
@@ -82,9 +75,10 @@ impl HostState {
     pub fn status(&mut self, inode: Inode) -> [u8; 64] {
         let size = self.size(inode);
         let world = self.world();
+        world.meet(Choice::Metadata);
         let node = world.files.node(inode);
         let times = [node.accessed, node.modified, node.changed];
-        let [accessed, modified, changed] = times.map(|time| world.read_time(time));
+        let [accessed, modified, changed] = times.map(|time| world.read_file_time(inode, time));
         let node = world.files.node(inode);
         let mut status = [0; 64];
         let mut put = |at: usize, number: u64| {
@@ -92,7 +86,7 @@ impl HostState {
         };
         // The device; the times of the last access, modification and change.
         put(0, 1);
-        put(8, inode);
+        put(8, inode ^ world.inode_mask());
         // The top directory has no entry.
         put(24, if inode == ROOT { 1 } else { node.links });
         put(32, size);
@@ -301,41 +295,5 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             return Err(Errno::NameTooLong.into());
         }
         self.write_bytes(ptr, name)
-    }
-
-    /// Lists a directory from the position `cookie` on. The last entry is truncated where the
-    /// buffer ends.
-    pub fn fd_readdir(
-        &mut self,
-        fd: u32,
-        ptr: u32,
-        len: u32,
-        cookie: u64,
-        result: u32,
-    ) -> WasiResult<()> {
-        self.pay(len.into(), LISTING_GAS + u64::from(len) / ENTRY_BYTES * ENTRY_GAS)?;
-        let inode = self.run.world().descriptor(fd)?.inode;
-        let directory = self.run.world().read_directory(inode)?;
-        let mut listed = Vec::with_capacity(len.min(LISTED_BYTES) as usize);
-        let own: [(u64, &[u8], Inode, ContentKind); 2] = [
-            (0, b".", inode, ContentKind::Directory),
-            (1, b"..", directory.parent, ContentKind::Directory),
-        ];
-        let own = own.into_iter().filter(|(position, ..)| *position >= cookie);
-        let entries = directory.list(cookie);
-        let entries = entries.map(|(position, it)| (position, &*it.name, it.inode, it.kind));
-        for (position, name, inode, kind) in own.chain(entries) {
-            if listed.len() >= len as usize {
-                break;
-            }
-            listed.extend((position + 1).to_le_bytes());
-            listed.extend(inode.to_le_bytes());
-            listed.extend((name.len() as u32).to_le_bytes());
-            listed.extend([file_type(kind), 0, 0, 0]);
-            listed.extend(name);
-        }
-        listed.truncate(len as usize);
-        self.write_bytes(ptr, &listed)?;
-        self.write_bytes(result, &(listed.len() as u32).to_le_bytes())
     }
 }

@@ -3,6 +3,7 @@
 use super::calls::random_gas;
 use super::files::{APPEND, NEW_BYTES_PER_UNIT};
 use crate::abi::{HostCall, HostState};
+use crate::choice::Choice;
 use crate::interrupt::HostInterrupt;
 use crate::memory::{GuestMemory, pieces};
 use crate::world::{
@@ -12,6 +13,10 @@ use crate::world::{
 /// Most buffers of one call.
 const BUFFERS_MAX: u32 = 1_024;
 const BUFFER_GAS: u64 = 32;
+
+/// The descriptors that may be pipes or terminals on another host.
+const STANDARD_INPUT: u32 = 0;
+const STANDARD_OUTPUT: u32 = 1;
 
 impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// Reads the pointer and length of each buffer of a call.
@@ -28,9 +33,33 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         Ok(buffers.filter(|(_, len)| *len > 0).collect())
     }
 
+    /// Counts a transfer that could be short, and cuts its buffers if it is varied.
+    fn shorten(&mut self, choice: Choice, fd: u32, buffers: &mut Vec<(u32, u32)>) {
+        let Ok(&mut Descriptor { inode, position, .. }) = self.run.world().descriptor(fd) else {
+            return;
+        };
+        let wanted: u64 = buffers.iter().map(|(_, len)| u64::from(*len)).sum();
+        let bytes = match (choice, self.run.kind(inode)) {
+            (Choice::Reads, ContentKind::Input) => {
+                wanted.min(self.run.input.bytes().saturating_sub(position))
+            }
+            (Choice::Writes, ContentKind::Output) => wanted,
+            _ => return,
+        };
+        let Some(mut left) = self.run.world().short_length(choice, position, bytes) else { return };
+        buffers.retain_mut(|(_, len)| {
+            *len = left.min((*len).into()) as u32;
+            left -= u64::from(*len);
+            *len > 0
+        });
+    }
+
     pub fn fd_read(&mut self, fd: u32, buffers: u32, count: u32, read: u32) -> WasiResult<()> {
-        let buffers = self.buffers(buffers, count)?;
+        let mut buffers = self.buffers(buffers, count)?;
         let position = self.run.world().descriptor(fd).map(|it| it.position);
+        if fd == STANDARD_INPUT {
+            self.shorten(Choice::Reads, fd, &mut buffers);
+        }
         let count = self.read_at(fd, &buffers, position.unwrap_or(0))?;
         self.run.world().descriptor(fd)?.position += count;
         self.write_bytes(read, &(count as u32).to_le_bytes())
@@ -87,7 +116,10 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 
     pub fn fd_write(&mut self, fd: u32, buffers: u32, count: u32, written: u32) -> WasiResult<()> {
-        let buffers = self.buffers(buffers, count)?;
+        let mut buffers = self.buffers(buffers, count)?;
+        if fd == STANDARD_OUTPUT {
+            self.shorten(Choice::Writes, fd, &mut buffers);
+        }
         let position = self.run.world().descriptor(fd).map_or(0, |it| it.position);
         let (end, count) = self.write_at(fd, &buffers, position)?;
         self.run.world().descriptor(fd)?.position = end;

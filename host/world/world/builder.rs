@@ -91,6 +91,7 @@ impl WorldBuilder {
         if self.world.start.settings.is_process() {
             self.finish_process(assets);
         }
+        self.world.last_job_inode = self.world.files.last_inode;
         self.world
     }
 

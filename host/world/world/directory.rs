@@ -110,4 +110,9 @@ impl Directory {
     pub fn list(&self, from: u64) -> impl Iterator<Item = (u64, &DirectoryEntry)> {
         self.entries.range(from..).map(|(position, entry)| (*position, entry))
     }
+
+    /// Does the same in reverse, from a position down.
+    pub fn list_down(&self, from: u64) -> impl Iterator<Item = (u64, &DirectoryEntry)> {
+        self.entries.range(..=from).rev().map(|(position, entry)| (*position, entry))
+    }
 }

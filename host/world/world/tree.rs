@@ -82,7 +82,7 @@ pub struct WorldNode {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Files {
     nodes: HashMap<Inode, WorldNode>,
-    last_inode: Inode,
+    pub(super) last_inode: Inode,
     /// Position of the next entry of any directory.
     next_entry: u64,
     entries: usize,

@@ -68,6 +68,11 @@ fn planted_faults_are_found_and_shrunk() {
 
     let unsorted = compare("sums.sort();", "", "");
     assert_eq!(unsorted["verdict"], "disagree");
-    let dependence = json!([{ "guest": "wrong.wasm", "on": "seed", "input": "in/large" }]);
-    assert_eq!(unsorted["dependences"], dependence);
+    let [dependence] = &unsorted["dependences"].as_array().unwrap()[..] else {
+        panic!("{unsorted}")
+    };
+    assert_eq!(
+        ["guest", "on", "input"].map(|it| &dependence[it]),
+        ["wrong.wasm", "seed", "in/large"]
+    );
 }

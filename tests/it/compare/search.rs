@@ -7,9 +7,11 @@ use std::process::Stdio;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
+use super::choices::NAN;
 use super::planted::build;
 use super::{
-    CLOCK, ENDLESS, FAIL, RANDOM, SAVE, SAY, as_script, guest, on_words, report, says, workplace,
+    CLOCK, ENDLESS, FAIL, RANDOM, SAVE, SAY, SHOW, as_script, guest, on_words, report, says,
+    workplace,
 };
 use crate::support::{Workplace, require, root, size, wait_until};
 
@@ -152,11 +154,10 @@ fn a_search_is_as_strict_as_a_comparison_of_its_corpus() {
 #[test]
 fn a_dependence_of_rare_inputs_is_found() {
     let here = workplace();
-    for (body, on) in [(RANDOM, "seed"), (CLOCK, "time")] {
-        guest(&here, "tie", "", &on_words(&[(b"word", body)]));
+    for (body, on) in [(RANDOM, "seed"), (CLOCK, "time"), (NAN, "nan")] {
+        guest(&here, "tie", "", &on_words(&[(b"word", &format!("{body} {SHOW}"))]));
         let line = "tie.wat in --search=500 --engines winch";
-        says(&here.run(&format!("compare {line}")), 0, &["only with the same seed and time"]);
-        let found = report(&here, &format!("{line} --strict"));
+        let found = report(&here, line);
         assert_eq!(
             (&found["verdict"], &found["dependences"][0]["on"]),
             (&json!("disagree"), &json!(on))

@@ -6,6 +6,7 @@ use compute_rerun::{
     Detail, EngineJob, EngineResult, GuestModule, JobInputs, RunObservation, SliceSource, Verifier,
 };
 use compute_sandbox::digest::Digest;
+use compute_sandbox::examine::Choice;
 use compute_sandbox::{Asset, EngineKind, ROOT_TREE, WorldSettings, meter};
 
 use super::trees::archive;
@@ -101,7 +102,7 @@ fn each_engine_observes_the_changed_files() {
                 files.push((&**path, file.change, str::from_utf8(&file.bytes).unwrap()));
             }
             assert_eq!(files, all[..count], "{engine}");
-            assert_eq!((observation.random_bytes, observation.elapsed_ns), (5, 0));
+            assert_eq!([Choice::Seed, Choice::Clock].map(|it| observation.events.of(it)), [1, 0]);
         }
     }
 }

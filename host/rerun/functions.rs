@@ -1,8 +1,9 @@
 //! The names of a guest's functions, and which of them its toolchain has added.
 
-use compute_rerun::source_places;
 use compute_sandbox::examine::{adapter_end, demangle, functions};
 use serde::{Deserialize, Serialize};
+
+use super::symbols::source_places;
 
 /// The crates of Rust's standard library, and the namespaces of that of C++.
 const LIBRARY_ROOTS: [&str; 13] = [
@@ -21,11 +22,30 @@ const LIBRARY_ROOTS: [&str; 13] = [
     "wit_bindgen_rt",
 ];
 
-/// The beginnings of other names of runtimes: in C, AssemblyScript and Go.
-const LIBRARY_PREFIXES: [&str; 5] = ["__", "~lib/", "runtime.", "internal_", "syscall."];
+/// The beginnings of other names of runtimes: in C and AssemblyScript.
+const LIBRARY_PREFIXES: [&str; 2] = ["__", "~lib/"];
 
-/// Parts of the paths of C libraries.
-const LIBRARY_PATHS: [&str; 4] = ["wasisdk:", "libc-top-half", "libc-bottom-half", "/libc/"];
+/// The top packages of Go's standard library.
+const GO_PACKAGES: &str = "archive bufio bytes cmp compress container context crypto database debug \
+    embed encoding errors expvar flag fmt go hash html image index internal io iter log maps math \
+    mime net os path reflect regexp runtime slices sort strconv strings sync syscall testing text \
+    time type unicode unique vendor weak";
+
+/// Parts of the paths of the standard libraries of C, C++ and Rust.
+const LIBRARY_PATHS: [&str; 12] = [
+    "wasisdk:",
+    "libc-top-half",
+    "libc-bottom-half",
+    "/libc/",
+    "/libcxx/",
+    "/libcxxabi/",
+    "/include/c++/",
+    "/wasi-sysroot/",
+    "/emscripten/system/",
+    "/rustc/",
+    "/rust/deps/",
+    "/rustlib/src/",
+];
 
 /// Parts of the paths of Zig's libraries, which `zig cc` links too.
 const ZIG_PATHS: [&str; 3] = ["/lib/std/", "/lib/c/", "/lib/compiler_rt"];
@@ -52,19 +72,18 @@ pub fn named_functions(wasm: &[u8]) -> Vec<NamedFunction> {
     let has_names = known().count() > 1;
     // Rust's `std` brings a C library, whose names have no namespace.
     let has_rust_main = known().any(|name| name.starts_with("std::rt::"));
+    let is_go = known().any(|name| name == "runtime.main");
     let mut named = Vec::new();
     for ((index, name), source) in names.into_iter().zip(source_places(wasm)) {
         let is_added = match name.as_deref().map(|name| (name, root_of(name))) {
             _ if index < adapter_end => true,
             None => adapter_end > 0 && has_names,
+            Some((name, _)) if is_go => is_of_go_library(name),
             Some((_, Some(root))) => LIBRARY_ROOTS.contains(&root) || root.starts_with("__"),
             Some((name, None)) => {
                 let has_prefix = LIBRARY_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
                 let file = source.as_deref().unwrap_or_default();
-                has_rust_main
-                    || has_prefix && !MAIN_NAMES.contains(&name)
-                    || LIBRARY_PATHS.iter().any(|path| file.contains(path))
-                    || file.contains(".zig") && ZIG_PATHS.iter().any(|path| file.contains(path))
+                has_rust_main || has_prefix && !MAIN_NAMES.contains(&name) || is_library_file(file)
             }
         };
         let has_name = name.is_some();
@@ -72,6 +91,17 @@ pub fn named_functions(wasm: &[u8]) -> Vec<NamedFunction> {
         named.push(NamedFunction { name, has_name, source, is_authors: !is_added });
     }
     named
+}
+
+pub fn is_library_file(file: &str) -> bool {
+    LIBRARY_PATHS.iter().any(|path| file.contains(path))
+        || file.contains(".zig") && ZIG_PATHS.iter().any(|path| file.contains(path))
+}
+
+/// A name begins with the path of its package, as in `io_fs.ReadDir`. Assembly has no package.
+fn is_of_go_library(name: &str) -> bool {
+    let top = name.split(['.', '_']).next().unwrap_or_default();
+    !name.contains('.') || GO_PACKAGES.split(' ').any(|package| package == top)
 }
 
 /// Returns `core` for `<&T as core::fmt::Debug>::fmt`, and for `<u32>::pow`.
