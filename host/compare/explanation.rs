@@ -182,11 +182,8 @@ impl Comparison<'_> {
         guest.command("run", input, self.hidden().varied(trial.variation), &output)
     }
 
-    pub(crate) fn explain_shrunk(
-        &self,
-        input: usize,
-        (shrunk, results): ShrunkResults,
-    ) -> ShrunkInput {
+    pub(crate) fn explain_shrunk(&self, input: usize, shrunk: ShrunkResults) -> ShrunkInput {
+        let (shrunk, results) = shrunk;
         let input = &self.inputs[input];
         let is_stdin = input.file.source == Path::new("-");
         ShrunkInput {

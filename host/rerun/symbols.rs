@@ -60,7 +60,7 @@ pub struct SourceFrame {
 }
 
 /// A running function of the author's module.
-pub struct RunningCall {
+pub struct StackCall {
     /// The index among the functions with a body.
     pub body: usize,
     /// The innermost first. Empty without debug information.
@@ -110,10 +110,10 @@ impl<'a> ModuleSymbols<'a> {
     }
 
     /// Returns the calls of a stack, the last one first.
-    pub fn calls(&self, stack: &[MeteredFrame]) -> Vec<RunningCall> {
+    pub fn calls(&self, stack: &[MeteredFrame]) -> Vec<StackCall> {
         let debug_info = self.layout.debug_info();
         let first = self.functions.first().map_or(0, |(index, _)| *index);
-        let call = |frame: AuthorFrame<'_>| RunningCall {
+        let call = |frame: AuthorFrame<'_>| StackCall {
             body: (frame.function - first) as usize,
             sources: self.layout.sources(debug_info.as_ref(), frame.offset).unwrap_or_default(),
         };

@@ -6,7 +6,7 @@
 //! 3. `malloc` moves behind the other functions, and a wrapper takes its index.
 
 mod targets;
-mod helpers;
+mod added_code;
 
 use std::borrow::Cow;
 
@@ -17,7 +17,7 @@ use wasm_encoder::{
 };
 use wasmparser::{Parser, Payload, TypeRef};
 
-use self::helpers::{CodeHelper, CodeHelpers};
+use self::added_code::{CodeHelper, CodeHelpers};
 use self::targets::CodeTargets;
 use crate::sandbox::examine::adapter_end;
 use crate::sandbox::meter::{self, CodeOrigin, MeterError, WHOLE_STATE, rewrite_with_origins};

@@ -100,11 +100,11 @@ fn frame_of(body: &FunctionBody<'_>, stack_pointer: u32) -> Result<Option<(u32, 
     };
     let prologue = operators.take(PROLOGUE_OPERATORS).map(|it| Ok(it?.0));
     let bytes = match prologue.collect::<Result<Vec<_>>>()?[..] {
-        [I32Const { value }, I32Sub, ..]
+        [I32Const { value }, I32Sub, ..] => value,
         // A frame with a stricter alignment.
-        | [LocalTee { .. }, I32Const { value }, I32Sub, ..]
+        [LocalTee { .. }, I32Const { value }, I32Sub, ..] => value,
         // Code without optimisation.
-        | [LocalSet { .. }, I32Const { value }, LocalSet { .. }, LocalGet { .. }, _, I32Sub] => value,
+        [LocalSet { .. }, I32Const { value }, LocalSet { .. }, LocalGet { .. }, _, I32Sub] => value,
         [I32Const { value }, I32Add, ..] => value.wrapping_neg(),
         _ => return Ok(None),
     };

@@ -19,7 +19,7 @@ const ENTRY_GAS: u64 = 16;
 const REVERSED_START: u64 = 1 << 30;
 const REVERSED_END: u64 = 2 * REVERSED_START - 2;
 
-struct ListedEntry<'a> {
+struct ListingRecord<'a> {
     position: u64,
     name: &'a [u8],
     inode: Inode,
@@ -49,7 +49,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let directory = world.read_directory(inode)?;
         let listed = if is_reversed {
             let entries = directory.list_down(REVERSED_END.saturating_sub(cookie));
-            let entries = entries.map(|(position, entry)| ListedEntry {
+            let entries = entries.map(|(position, entry)| ListingRecord {
                 position: REVERSED_END - position,
                 name: &entry.name,
                 inode: entry.inode,
@@ -58,7 +58,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             let own = own_entries(inode, directory, REVERSED_START);
             encode(own.filter(|it| it.position >= cookie).chain(entries), inode_mask, len)
         } else {
-            let entries = directory.list(cookie).map(|(position, entry)| ListedEntry {
+            let entries = directory.list(cookie).map(|(position, entry)| ListingRecord {
                 position,
                 name: &entry.name,
                 inode: entry.inode,
@@ -77,21 +77,21 @@ fn own_entries<'a>(
     inode: Inode,
     directory: &Directory,
     start: u64,
-) -> impl Iterator<Item = ListedEntry<'a>> + use<'a> {
+) -> impl Iterator<Item = ListingRecord<'a>> + use<'a> {
     let kind = ContentKind::Directory;
-    let itself = ListedEntry { position: start, name: b".", inode, kind };
-    let parent = ListedEntry { position: start + 1, name: b"..", inode: directory.parent, kind };
+    let itself = ListingRecord { position: start, name: b".", inode, kind };
+    let parent = ListingRecord { position: start + 1, name: b"..", inode: directory.parent, kind };
     [itself, parent].into_iter()
 }
 
 /// Returns the first `len` bytes of the entries, in the layout that guests read.
 fn encode<'a>(
-    entries: impl Iterator<Item = ListedEntry<'a>>,
+    entries: impl Iterator<Item = ListingRecord<'a>>,
     inode_mask: u64,
     len: u32,
 ) -> Vec<u8> {
     let mut listed = Vec::with_capacity(len.min(LISTED_BYTES) as usize);
-    for ListedEntry { position, name, inode, kind } in entries {
+    for ListingRecord { position, name, inode, kind } in entries {
         if listed.len() >= len as usize {
             break;
         }

@@ -7,8 +7,8 @@ use super::planted::build_for;
 use super::{CLOCK, COPY, RANDOM, SAY, SHOW, guest, on_words, report, says, workplace};
 use crate::support::{Workplace, require, size};
 
-/// Has the fault that its argument names, at the line with that comment. Before, it meets each
-/// choice in a sound way, so that bystanders precede the fault.
+/// A guest with the fault that its argument names, at the line with that comment. Before, it meets
+/// each choice in a sound way, so that bystanders precede the fault.
 const FAULTS: &str = r#"
 use std::collections::HashSet;
 use std::fs::{self, File};
