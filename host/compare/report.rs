@@ -203,8 +203,9 @@ impl Comparison<'_> {
         if must_agree && !varied.judgement.mismatches.is_empty() {
             return first.judgement.mismatches.is_empty();
         }
-        let is_stopped = self.stopped_side(varied).is_some();
-        is_stopped && (must_agree || options.is_strict) && first.judgement.agrees()
+        let choices = varied.trial.variation.choices;
+        let needs_result = must_agree || self.refuses_dependence(choices, options);
+        needs_result && self.stopped_side(varied).is_some() && first.judgement.agrees()
     }
 
     fn edit_warning(&self, records: &[TrialRecord]) -> Option<String> {

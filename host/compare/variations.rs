@@ -38,7 +38,7 @@ pub struct Variations {
     pub lost: BTreeMap<(usize, Choice), u64>,
     /// In the order of the inputs.
     pub dependences: Vec<Dependence>,
-    /// The trials of one shared choice in which the guests differ, or one has no result.
+    /// The trials of one choice in which a guest has no result, or of a shared one with a mismatch.
     pub records: Vec<TrialRecord>,
 }
 
@@ -144,9 +144,8 @@ impl Comparison<'_> {
         for (side, _) in self.guest_sides().filter(|(side, _)| record.sides[*side].is_none()) {
             *found.lost.entry((side, choice)).or_default() += 1;
         }
-        let objects =
-            !record.judgement.mismatches.is_empty() || self.stopped_side(&record).is_some();
-        if objects && SHARED.contains(choice) {
+        let differs = SHARED.contains(choice) && !record.judgement.mismatches.is_empty();
+        if differs || self.stopped_side(&record).is_some() {
             found.records.push(record);
         }
     }
@@ -236,7 +235,7 @@ impl Comparison<'_> {
 
     /// Returns whether the guests must agree in a trial of [`Variations::records`].
     pub(crate) fn must_agree(&self, trial: Trial) -> bool {
-        (trial.variation.choices & self.pinned()).is_empty()
+        (trial.variation.choices - (SHARED - self.pinned())).is_empty()
     }
 
     /// Returns the end of a sentence about a trial: ` with --seed 1`, or nothing.

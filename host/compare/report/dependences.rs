@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use compute_layout::Verdict;
-use compute_sandbox::examine::{Choice, Variation};
+use compute_sandbox::examine::{Choice, Choices, Variation};
 use serde::Serialize;
 
 use super::{ComparisonReport, ReportOptions};
@@ -63,6 +63,11 @@ impl ComparisonReport {
 }
 
 impl Comparison<'_> {
+    /// Returns whether a dependence on these choices fails the comparison.
+    pub(super) fn refuses_dependence(&self, on: Choices, options: &ReportOptions) -> bool {
+        options.is_strict || options.tests_determinism && (on & self.pinned()).is_empty()
+    }
+
     /// Adds the dependences to a report that has the verdict on each input. Those that fail come
     /// first.
     pub(super) fn add_dependences(
@@ -75,8 +80,7 @@ impl Comparison<'_> {
         let names = self.side_names();
         let mut groups = BTreeMap::new();
         for dependence @ Dependence { side, on, trial } in &variations.dependences {
-            let is_pinned = self.pinned().contains(*on);
-            let fails = options.is_strict || options.tests_determinism && !is_pinned;
+            let fails = self.refuses_dependence((*on).into(), options);
             groups.entry((!fails, *side, *on)).or_insert((*dependence, 0)).1 += 1;
             let input = &mut report.inputs[trial.input];
             if fails && !matches!(input.verdict, Verdict::Disagree(_)) {

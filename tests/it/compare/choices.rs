@@ -215,6 +215,18 @@ fn a_result_may_need_two_choices_to_change() {
 }
 
 #[test]
+fn a_varied_run_without_an_end_is_no_agreement() {
+    let here = workplace();
+    let has_other_inode = "(i64.gt_u (i64.load (i32.const 1024)) (i64.const 99))";
+    guest(&here, "new", "", &format!("{STATUS} (loop (br_if 0 {has_other_inode})) {COPY}"));
+    let compare = |more| here.run(&format!("compare new.wat {more} --engines winch --gas 9000000"));
+    says(&compare("in/a.txt"), 2, &["unverifiable", "with other inodes"]);
+    says(&compare("in/a.txt --allow metadata"), 0, &[]);
+    says(&compare("new.wat in/a.txt"), 0, &["varied metadata, and met a limit"]);
+    says(&compare("new.wat in/a.txt --strict"), 2, &[]);
+}
+
+#[test]
 fn a_tolerance_applies_to_a_dependence() {
     let here = workplace();
     let digit = "(i32.store8 (i32.const 261) (i32.or (i32.const 48)
