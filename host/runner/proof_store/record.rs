@@ -27,7 +27,8 @@ pub struct NewProof<'a> {
 }
 
 impl<'a> From<(&'a Tenant, &'a SliceProof)> for NewProof<'a> {
-    fn from((tenant, proof): (&'a Tenant, &'a SliceProof)) -> Self {
+    fn from(owned: (&'a Tenant, &'a SliceProof)) -> Self {
+        let (tenant, proof) = owned;
         Self {
             tenant,
             proof,
