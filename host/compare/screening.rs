@@ -1,8 +1,11 @@
 //! Screening: of many inputs, keeps one short example for each symptom and each dependence.
 
 use std::collections::HashSet;
+use std::io;
 
 use crate::comparison::{Comparison, TrialRecord};
+use crate::finding_name::RecordedResults;
+use crate::guest::ComparedInput;
 use crate::result::RunClass;
 use crate::shrink::ShrinkBudget;
 use crate::symptom::{SHRUNK_BYTES_MAX, ShrunkResults};
@@ -38,6 +41,35 @@ pub struct ScreenedInput {
 }
 
 impl Comparison<'_> {
+    /// Returns the class and the content of each of the `saved` findings that is not `accepted`,
+    /// and still has a symptom with the results that its name records.
+    pub fn open_findings(
+        &mut self,
+        saved: &[&ComparedInput],
+        accepted: &[Vec<u8>],
+    ) -> io::Result<Vec<(RunClass, Vec<u8>)>> {
+        let mut named = Vec::new();
+        let mut inputs = Vec::new();
+        for &file in saved {
+            let content = file.read(SHRUNK_BYTES_MAX)?;
+            if let RecordedResults::Marks(marks) = RecordedResults::of(file, &content)
+                && !accepted.contains(&content)
+            {
+                named.push((marks, content));
+                inputs.push(file.clone());
+            }
+        }
+        let seeds = std::mem::replace(&mut self.inputs, inputs);
+        let records = if named.is_empty() { Vec::new() } else { self.run_inputs() };
+        let open = records.iter().zip(named).filter_map(|(record, (marks, content))| {
+            let is_open = record.marks() == marks && !self.symptoms(record).is_empty();
+            is_open.then(|| (record.class(), content))
+        });
+        let open = open.collect();
+        self.inputs = seeds;
+        Ok(open)
+    }
+
     /// Runs the inputs that a search has kept, also with other choices. Without a script,
     /// the search has judged their first trials itself.
     pub fn screen(&self, options: &ScreeningOptions<'_>) -> anyhow::Result<Screening> {

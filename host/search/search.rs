@@ -157,7 +157,15 @@ impl InputSearch {
         let unjudged = [earlier.stopped, earlier.unread].concat();
         let skipped: HashSet<_> = unjudged.iter().map(|input| &input.file.source).collect();
         let files = options.earlier.iter().filter(|it| !skipped.contains(&it.file.source));
-        let (findings, files) = files.partition(|it| it.file.source.starts_with(options.findings));
+        let (findings, files): (Vec<_>, _) =
+            files.partition(|it| it.file.source.starts_with(options.findings));
+        // A job may have found these after their build was reviewed, so that build is no excuse.
+        if self.guests.setup.review.is_some() {
+            for (class, bytes) in comparison.open_findings(&findings, accepted)? {
+                let (kind, input) = (FindingKind::of(class), NumberedInput { number: 0, bytes });
+                campaign.report.add_finding(kind, input, 0, FindingPlace::default());
+            }
+        }
         let screening = ScreeningOptions { is_interrupted, ..options.screening };
         let screened = campaign.screen(comparison, findings, files, &screening);
         let SearchCampaign { corpus, mut report, .. } = campaign;

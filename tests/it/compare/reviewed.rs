@@ -5,7 +5,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::accepted::{JOB, accept, places_to_accept};
-use super::search::findings;
+use super::search::{findings, names_in};
 use super::{COPY, SAY, as_script, guest, on_words, report, says, workplace};
 use crate::support::{Workplace, size};
 
@@ -161,6 +161,22 @@ fn the_reviewed_build_excuses_nothing_without_its_findings() {
     fs::remove_dir_all(here.path("known")).unwrap();
     fs::create_dir(here.path("known")).unwrap();
     assert!(!passes(&here, "11121111"));
+}
+
+/// A longer search can find another input after the build was reviewed.
+#[test]
+fn a_retry_fails_while_a_saved_finding_is_not_accepted() {
+    let here = with_reviewed_entry();
+    let content = "3 was found later";
+    let digits = &blake3::hash(content.as_bytes()).to_hex()[..12];
+    let accepted = names_in(&here, "known").pop_first().unwrap();
+    let marks = accepted.to_str().unwrap().splitn(3, '-').last().unwrap();
+    here.file(format!("corpus/findings/difference-{digits}-{marks}"), content);
+    assert!(!passes(&here, "11121111"));
+    let found = job(&here, "11121111");
+    assert_eq!(findings(&here, &found), [format!("difference {content}")]);
+    accept(&here, &found);
+    assert!(passes(&here, "11121111"));
 }
 
 #[test]
