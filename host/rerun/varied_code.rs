@@ -1,9 +1,9 @@
 //! Rewrites a metered module so that a run can vary the choices of its code: the sign of a NaN,
 //! unused stack, fresh heap and addresses. The added code follows the meter, so it costs no gas.
 //!
-//! 1. [`CodeTargets`] finds the stack frames and `malloc`.
+//! 1. [`CodeTargets`] finds the stack frames, `malloc` and `realloc`.
 //! 2. Each frame and each place where the meter makes a NaN canonical gets a call of a helper.
-//! 3. `malloc` moves behind the other functions, and a wrapper takes its index.
+//! 3. Each of the two functions moves behind the others, and a wrapper takes its index.
 
 mod targets;
 mod added_code;
@@ -24,7 +24,7 @@ use crate::sandbox::meter::{self, CodeOrigin, MeterError, WHOLE_STATE, rewrite_w
 use crate::sandbox::{Admitted, GateLimits};
 
 /// Part of the name of cached code. Raise it with each change of the output.
-pub const VARIED_CODE_DOMAIN: &str = "compute-host varied code v1";
+pub const VARIED_CODE_DOMAIN: &str = "compute-host varied code v2";
 
 /// A metered module, and the origins of each body's code.
 pub struct MeteredCode {
@@ -101,6 +101,9 @@ fn rewrite(
         if targets.malloc == Some(index) {
             origins.clear();
             code.function(&helpers.wrap_malloc(body));
+        } else if targets.realloc == Some(index) {
+            origins.clear();
+            code.function(&helpers.wrap_realloc(body));
         } else {
             code.raw(&body);
         }

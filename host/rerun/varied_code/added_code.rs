@@ -30,6 +30,10 @@ const TABLE_BYTES: i32 = 4 * (REVERSED_BYTES_MAX / CLASS_BYTES + 1);
 const BATCH_BLOCKS_MAX: i32 = 64;
 const BATCH_BYTES_MAX: i32 = 16 << 10;
 
+/// The word before a block of dlmalloc has the bytes of both, and three flags.
+const HEADER_BYTES: i32 = 4;
+const HEADER_FLAGS: i32 = 7;
+
 const WORD: MemArg = MemArg { offset: 0, align: 0, memory_index: 0 };
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,10 +46,12 @@ pub enum CodeHelper {
     Malloc,
     /// A `malloc` that returns the blocks of each batch from the last to the first.
     ReversedMalloc,
+    /// The guest's own `realloc`.
+    Realloc,
 }
 
 impl CodeHelper {
-    /// Returns the parameters and the results. `malloc` also passes the meter's state.
+    /// Returns the parameters and the results. An allocator also passes the meter's state.
     const fn signature(self) -> [&'static [ValType]; 2] {
         match self {
             Self::FillFrame => [&[I32], &[]],
@@ -53,6 +59,7 @@ impl CodeHelper {
             Self::NegateNan(meter::F64) => [&[F64], &[F64]],
             Self::NegateNan(_) => [&[V128], &[V128]],
             Self::Malloc | Self::ReversedMalloc => [&[I32, I64], &[I32, I64]],
+            Self::Realloc => [&[I32, I32, I64], &[I32, I64]],
         }
     }
 
@@ -60,7 +67,7 @@ impl CodeHelper {
         match self {
             Self::FillFrame => Choice::Stack.into(),
             Self::NegateNan(_) => Choice::Nan.into(),
-            Self::Malloc => Choice::Heap.into(),
+            Self::Malloc | Self::Realloc => Choice::Heap.into(),
             Self::ReversedMalloc => Choice::Addresses.into(),
         }
     }
@@ -75,6 +82,7 @@ pub struct CodeHelpers {
     stack_pointer: u32,
     used: Vec<CodeHelper>,
     malloc_body: Vec<u8>,
+    realloc_body: Vec<u8>,
 }
 
 impl CodeHelpers {
@@ -139,6 +147,7 @@ impl CodeHelpers {
                 CodeHelper::NegateNan(shape) => code.function(&self.negate_nan(*shape)),
                 CodeHelper::Malloc => code.raw(&self.malloc_body),
                 CodeHelper::ReversedMalloc => code.function(&self.reversed_malloc()),
+                CodeHelper::Realloc => code.raw(&self.realloc_body),
             };
         }
         code
@@ -220,6 +229,31 @@ impl CodeHelpers {
         self.meet(Choice::Heap, to);
         to.local_get(block).i32_const(0).i32_ne().i32_and().if_(BlockType::Empty);
         to.local_get(block).i32_const(PATTERN.into());
+        at_most(to, bytes, BLOCK_BYTES_MAX);
+        to.memory_fill(0).end();
+        to.local_get(block).local_get(state).end();
+        function
+    }
+
+    /// Does the same for `realloc`, which grows a block without a call of `malloc`.
+    pub fn wrap_realloc(&mut self, body: Vec<u8>) -> Function {
+        self.realloc_body = body;
+        let realloc = self.index(CodeHelper::Realloc);
+        let [block, bytes, state, kept] = [0, 1, 2, 3];
+        let mut function = Function::new([(1, I32)]);
+        let to = &mut function.instructions();
+        to.local_get(block).if_(BlockType::Empty);
+        to.local_get(block).i32_const(HEADER_BYTES).i32_sub().i32_load(WORD);
+        to.i32_const(!HEADER_FLAGS).i32_and().i32_const(HEADER_BYTES).i32_sub();
+        to.local_set(kept).end();
+        to.local_get(block).local_get(bytes).local_get(state).call(realloc);
+        to.local_set(state).local_set(block);
+
+        self.meet(Choice::Heap, to);
+        to.local_get(block).i32_const(0).i32_ne().i32_and();
+        to.local_get(bytes).local_get(kept).i32_gt_u().i32_and().if_(BlockType::Empty);
+        to.local_get(bytes).local_get(kept).i32_sub().local_set(bytes);
+        to.local_get(block).local_get(kept).i32_add().i32_const(PATTERN.into());
         at_most(to, bytes, BLOCK_BYTES_MAX);
         to.memory_fill(0).end();
         to.local_get(block).local_get(state).end();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wasmparser::{
-    FunctionBody, Global, KnownCustom, Name, Operator, Parser, Payload, Result, ValType,
+    FuncType, FunctionBody, Global, KnownCustom, Name, Operator, Parser, Payload, Result, ValType,
 };
 
 use crate::sandbox::examine::functions;
@@ -11,6 +11,10 @@ use crate::sandbox::examine::functions;
 /// The names of `malloc` in wasi-libc, Emscripten and Zig, the outermost first.
 const MALLOC_NAMES: [&str; 4] =
     ["malloc", "c.malloc.malloc", "emscripten_builtin_malloc", "dlmalloc"];
+
+/// The names of `realloc`, and of a function that shows that its blocks are those of dlmalloc.
+const REALLOC_NAMES: [&str; 3] = ["realloc", "emscripten_builtin_realloc", "dlrealloc"];
+const DLMALLOC_NAMES: [&str; 2] = ["dlmalloc", "emscripten_builtin_malloc"];
 
 /// LLVM aligns the stack and each frame to so many bytes.
 const STACK_ALIGNMENT: i32 = 16;
@@ -26,11 +30,13 @@ pub struct CodeTargets {
     pub frames: BTreeMap<u32, i32>,
     /// The index of its body.
     pub malloc: Option<usize>,
+    /// The same, if the allocator is dlmalloc. Only its blocks are known to tell their size.
+    pub realloc: Option<usize>,
 }
 
 impl CodeTargets {
     pub fn of(wasm: &[u8]) -> Result<Self> {
-        let mut is_like_malloc = Vec::new();
+        let mut signatures = Vec::new();
         let mut types: Vec<u32> = Vec::new();
         let mut globals = Vec::new();
         let mut global_names = Vec::new();
@@ -38,10 +44,7 @@ impl CodeTargets {
         for payload in Parser::new(0).parse_all(wasm) {
             match payload? {
                 Payload::TypeSection(all) => {
-                    for ty in all.into_iter_err_on_gc_types() {
-                        let ty = ty?;
-                        is_like_malloc.push([ty.params(), ty.results()] == [[ValType::I32]; 2]);
-                    }
+                    signatures = all.into_iter_err_on_gc_types().collect::<Result<_>>()?;
                 }
                 Payload::FunctionSection(all) => types = all.into_iter().collect::<Result<_>>()?,
                 Payload::GlobalSection(all) => globals = all.into_iter().collect::<Result<_>>()?,
@@ -59,8 +62,13 @@ impl CodeTargets {
         }
         let names = functions(wasm);
         let body_of = |name: &&str| names.iter().position(|(_, it)| it.as_deref() == Some(name));
-        let malloc = MALLOC_NAMES.iter().find_map(body_of);
-        let malloc = malloc.filter(|body| is_like_malloc[types[*body] as usize]);
+        let allocator = |names: &[&str], params: usize| {
+            let signature = FuncType::new(vec![ValType::I32; params], [ValType::I32]);
+            let body = names.iter().find_map(body_of);
+            body.filter(|body| signatures[types[*body] as usize] == signature)
+        };
+        let malloc = allocator(&MALLOC_NAMES, 1);
+        let realloc = allocator(&DLMALLOC_NAMES, 1).and(allocator(&REALLOC_NAMES, 2));
 
         let named = global_names.iter().find(|it| it.name == "__stack_pointer");
         let unnamed = global_names.iter().all(|it| it.index != 0).then_some(0);
@@ -72,7 +80,7 @@ impl CodeTargets {
                 frames.extend(frame_of(body, global)?);
             }
         }
-        Ok(Self { stack_pointer: global.filter(|_| !frames.is_empty()), frames, malloc })
+        Ok(Self { stack_pointer: global.filter(|_| !frames.is_empty()), frames, malloc, realloc })
     }
 }
 

@@ -67,6 +67,10 @@ fn main() {
             let block = Vec::<u8>::with_capacity(70_000); // heap
             unsafe { black_box(block.as_ptr()).add(60_000).read_volatile() }.to_string()
         }
+        "grown" => {
+            bytes.reserve(70_000); // grown
+            unsafe { black_box(bytes.as_ptr()).add(60_000).read_volatile() }.to_string()
+        }
         "addresses" => {
             let [one, other] = [(); 2].map(|()| black_box(Box::new([0_u8; 3_000]))); // addresses
             (one.as_ptr() < other.as_ptr()).to_string()
@@ -101,11 +105,12 @@ fn each_open_choice_is_found_at_its_line() {
     let sound = here.run(&format!("compare {job} none"));
     let names = Choice::ALL.map(Choice::name);
     says(&sound, 0, &[&format!("varied {} for 1 input", names.join(", "))]);
-    for kind in names {
-        let found = report(&here, &format!("{job} {kind}"));
+    for fault in names.into_iter().chain(["grown"]) {
+        let kind = if fault == "grown" { "heap" } else { fault };
+        let found = report(&here, &format!("{job} {fault}"));
         assert_eq!(kinds(&found), [kind], "{found}");
         assert_eq!(found["why"], "faults.wasm is not deterministic");
-        let line = FAULTS.lines().position(|it| it.ends_with(&format!("// {kind}"))).unwrap() + 1;
+        let line = FAULTS.lines().position(|it| it.ends_with(&format!("// {fault}"))).unwrap() + 1;
         let places = found["dependences"][0]["explanation"]["places"].to_string();
         assert!(places.contains(&format!("faults.rs:{line}, in ")), "{kind}: {places}");
     }
