@@ -52,20 +52,41 @@ impl EndFile {
     }
 
     pub fn write(&mut self, end: LogEnd) -> io::Result<()> {
-        let record = encode(&end);
-        let slot = [&(record.len() as u16).to_le_bytes()[..], &record].concat();
-        self.file.write_all_at(&slot, self.writes % 2 * SLOT_BYTES as u64)?;
+        self.write_slot(self.writes % 2, end)?;
         self.writes += 1;
         Ok(())
+    }
+
+    /// Opens the file of a database that several processes write. They use only the first slot,
+    /// because the other could be far behind when a reader finds this one torn.
+    pub fn open_shared(database: &Path) -> io::Result<Self> {
+        Ok(Self { file: private_file::open_existing(&Self::path(database))?, writes: 0 })
+    }
+
+    pub fn read_shared(&self) -> io::Result<Option<LogEnd>> {
+        let mut slot = [0; SLOT_BYTES];
+        let bytes = self.file.read_at(&mut slot, 0)?;
+        Ok(read_slot(&slot[..bytes]))
+    }
+
+    pub fn write_shared(&self, end: LogEnd) -> io::Result<()> {
+        self.write_slot(0, end)
+    }
+
+    fn write_slot(&self, number: u64, end: LogEnd) -> io::Result<()> {
+        let record = encode(&end);
+        let slot = [&(record.len() as u16).to_le_bytes()[..], &record].concat();
+        self.file.write_all_at(&slot, number * SLOT_BYTES as u64)
     }
 }
 
 /// Returns the first fields of each undamaged slot.
 pub fn read_slots<T: DeserializeOwned>(path: &Path) -> io::Result<Vec<T>> {
     let bytes = if_exists(std::fs::read(path))?.unwrap_or_default();
-    let read = |slot: &[u8]| {
-        let (length, rest) = slot.split_first_chunk()?;
-        decode_start(rest.get(..u16::from_le_bytes(*length).into())?).ok()
-    };
-    Ok(bytes.chunks(SLOT_BYTES).filter_map(read).collect())
+    Ok(bytes.chunks(SLOT_BYTES).filter_map(read_slot).collect())
+}
+
+fn read_slot<T: DeserializeOwned>(slot: &[u8]) -> Option<T> {
+    let (length, rest) = slot.split_first_chunk()?;
+    decode_start(rest.get(..u16::from_le_bytes(*length).into())?).ok()
 }

@@ -39,6 +39,7 @@ const WRITE_BYTES: usize = 256 << 10;
 /// The start of the names of files that no later process needs.
 pub const TEMPORARY: &str = ".tmp";
 
+#[derive(Clone)]
 pub struct BatchLog {
     pub file: Arc<File>,
     pub generation: u64,
@@ -124,7 +125,8 @@ impl BatchLog {
         Ok(survey)
     }
 
-    fn read_from(
+    /// Reads from the batch at `offset` on.
+    pub fn read_from(
         &self,
         offset: u64,
         mut each: impl FnMut(&WriteBatch) -> io::Result<()>,

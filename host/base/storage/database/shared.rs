@@ -2,32 +2,28 @@
 //! [`Database`](super::Database), and a tree as its index.
 //!
 //! A read takes no lock, and sees only durable batches. A write locks `NAME.lock` for one batch.
-//! Both read only the paths to their records, so neither costs more in a large database. If a
-//! writer is killed, the next process applies the rest of the log to the index. If a read meets
-//! damage, both copies are read in full, and the whole copy repairs the other.
+//! Both read only the paths to their records, so neither costs more in a large database. The index
+//! is written for many batches at once, and when a process opens or closes the database. If a read
+//! meets damage, both copies are read in full, and the whole copy repairs the other.
 
 mod blocks;
 mod tree;
 mod tree_index;
+mod confirmed;
 
 use std::fs::File;
 use std::io;
-use std::marker::PhantomData;
 use std::ops::{Deref, Range};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 
-use self::blocks::{BlockFile, damaged};
+use self::confirmed::ConfirmedRecords;
 pub use self::tree::{KeyOrder, RecordTree};
-use self::tree_index::TreeIndex;
 use super::batch::WriteBatch;
-use super::end::{EndFile, LogEnd};
 use super::files::{DatabaseFiles, unused_path};
-use super::index::{RecordIndex as _, SledIndex};
-use super::log::BatchLog;
+use super::index::SledIndex;
 use super::migration::{self, FormerLayout};
 use super::recovery::{self, LOSS_KEY, Recovered};
 use super::{is_log_sparse, of_store, warn_of_loss};
@@ -37,6 +33,10 @@ use crate::{file_lock, pause, private_file};
 
 /// The first bytes of the keys of derived records, which are in the index alone.
 pub const DERIVED_KEYS: Range<u8> = 0x80..0xff;
+
+/// Most bytes of the log that the index on disk lacks: about 1,000 proofs. Another process reads
+/// them all when it opens the database.
+const UNINDEXED_BYTES_MAX: u64 = 1 << 20;
 
 /// The path to which a database was moved, and what was wrong with it.
 type UnusableDatabase = (PathBuf, &'static str);
@@ -56,22 +56,20 @@ pub trait RecordSchema: Sized {
     fn repair(records: &mut Transaction<Self>) -> io::Result<()>;
 }
 
-pub struct SharedDatabase<S> {
+pub struct SharedDatabase<S: RecordSchema> {
     path: PathBuf,
-    /// The index file of the last read or write, with its cache.
-    blocks: Mutex<Option<Arc<BlockFile>>>,
+    /// The records of the last read or write.
+    known: Mutex<Option<ConfirmedRecords<S>>>,
     failure: FirstFailure,
     /// The length of the log at the last failed compaction.
     postponed_at: AtomicU64,
     watch: DiskWatch,
     rebuilds: AtomicU64,
-    schema: PhantomData<S>,
 }
 
 /// The changes of one batch. Reads see them.
 pub struct Transaction<S> {
-    log: BatchLog,
-    index: TreeIndex<S>,
+    records: ConfirmedRecords<S>,
     batch: WriteBatch,
 }
 
@@ -81,12 +79,11 @@ impl<S: RecordSchema> SharedDatabase<S> {
     pub fn open(path: &Path) -> Result<(Self, Option<UnusableDatabase>), StorageError> {
         let database = Self {
             path: path.to_owned(),
-            blocks: Mutex::default(),
+            known: Mutex::default(),
             failure: FirstFailure::default(),
             postponed_at: AtomicU64::new(0),
             watch: DiskWatch::default(),
             rebuilds: AtomicU64::new(0),
-            schema: PhantomData,
         };
         if let Some(parent) = path.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
         {
@@ -105,7 +102,7 @@ impl<S: RecordSchema> SharedDatabase<S> {
 
     /// Gives `read` the durable records. It is called again after the repair of damage.
     pub fn read<T>(&self, read: impl Fn(&RecordTree) -> io::Result<T>) -> Result<T, StorageError> {
-        self.watch.during(|| read(&self.latest()?.0.tree)).or_else(|_| {
+        self.watch.during(|| read(&self.latest()?)).or_else(|_| {
             // Without the lock, a head or a file that is being replaced looks like damage.
             let _lock = self.lock()?;
             Ok(self.begin(|records| read(records))?.1)
@@ -121,10 +118,8 @@ impl<S: RecordSchema> SharedDatabase<S> {
         pause::wait_for_backup();
         let _lock = self.lock()?;
         self.check()?;
-        let (mut records, result) =
-            self.begin(change).map_err(|error| self.failure.record(error))?;
-        self.commit(&mut records)?;
-        self.compact_if_sparse(records);
+        let (changed, result) = self.begin(change).map_err(|error| self.failure.record(error))?;
+        self.compact_if_sparse(self.commit(changed)?);
         Ok(result)
     }
 
@@ -168,16 +163,28 @@ impl<S: RecordSchema> SharedDatabase<S> {
         &self.path
     }
 
-    fn latest(&self) -> io::Result<(TreeIndex<S>, LogEnd)> {
-        let open = self.blocks.lock().clone();
-        let latest = TreeIndex::latest(&self.path, open);
-        *self.blocks.lock() = latest.as_ref().ok().map(|(index, _)| index.tree.blocks.clone());
-        latest
+    /// Any change of the records shows in the end file, so a reader looks no further.
+    fn latest(&self) -> io::Result<RecordTree> {
+        match &*self.known.lock() {
+            Some(known) if known.is_latest() => return Ok(known.index.tree.clone()),
+            _ => {}
+        }
+        Ok(self.confirmed()?.index.tree)
+    }
+
+    fn confirmed(&self) -> io::Result<ConfirmedRecords<S>> {
+        let mut known = self.known.lock();
+        let records = ConfirmedRecords::read(&self.path, known.take())?;
+        Ok(known.insert(records).clone())
+    }
+
+    fn lock_path(&self) -> PathBuf {
+        self.path.with_added_extension("lock")
     }
 
     /// The lock is outside the directory, which may be moved aside. All methods below need it.
     fn lock(&self) -> Result<File, StorageError> {
-        file_lock::hold(&self.path.with_added_extension("lock")).map_err(of_store(&self.path))
+        file_lock::hold(&self.lock_path()).map_err(of_store(&self.path))
     }
 
     fn prepare(&self) -> Result<(), StorageError> {
@@ -193,6 +200,7 @@ impl<S: RecordSchema> SharedDatabase<S> {
             Recovered::<SledIndex>::from_disk(path)?;
         }
         self.begin(|_| Ok(()))?;
+        self.update_index();
         if is_new {
             self.rebuilds.store(0, Ordering::Relaxed);
         }
@@ -204,69 +212,85 @@ impl<S: RecordSchema> SharedDatabase<S> {
         &self,
         change: impl Fn(&mut Transaction<S>) -> io::Result<T>,
     ) -> Result<(Transaction<S>, T), StorageError> {
-        let attempt = |mut records| change(&mut records).map(|result| (records, result));
+        let attempt = |records| {
+            let mut changed = Transaction::on(records);
+            change(&mut changed).map(|result| (changed, result))
+        };
         let first = self.watch.during(|| self.catch_up()).and_then(attempt);
         first.or_else(|_| attempt(self.recover()?).map_err(of_store(&self.path)))
     }
 
-    /// Applies the batches that a killed writer has left in the log alone. Fails if the log, its
+    /// Confirms the batches that a killed writer has left in the log alone. Fails if the log, its
     /// end file and the index differ in any other way.
-    fn catch_up(&self) -> io::Result<Transaction<S>> {
-        let (mut index, indexed) = self.latest()?;
-        let confirmed = LogEnd::read(&self.path)?.ok_or_else(damaged)?;
-        let mut log = BatchLog::open(&self.path, Some(confirmed), true)?.ok_or_else(damaged)?;
-        if log.generation != indexed.generation || log.bytes < indexed.bytes {
-            return Err(damaged());
-        }
-        if log.bytes > indexed.bytes {
-            let survey = log.read_unconfirmed(indexed.bytes, |batch| index.apply(batch))?;
-            if survey.lost > 0 || survey.is_damaged() || survey.is_newer {
-                return Err(damaged());
-            }
-        }
-        let end = log.end(index.contents());
-        if confirmed != indexed && confirmed != end {
-            return Err(damaged());
-        }
-        let mut records = Transaction { log, index, batch: WriteBatch::default() };
-        if end != indexed {
-            records.confirm(&self.path)?;
+    fn catch_up(&self) -> io::Result<ConfirmedRecords<S>> {
+        let mut records = self.confirmed()?;
+        if records.apply_unconfirmed(&self.path)? {
+            self.confirm(&mut records)?;
         }
         Ok(records)
     }
 
-    fn recover(&self) -> Result<Transaction<S>, StorageError> {
+    /// Writes the confirmed batches to the index. After a failure, they stay in the log alone.
+    fn update_index(&self) {
+        if let Ok(mut records) = self.confirmed()
+            && records.unindexed_bytes() > 0
+        {
+            let _ = self.watch.during(|| self.publish(&mut records));
+        }
+    }
+
+    fn recover(&self) -> Result<ConfirmedRecords<S>, StorageError> {
         let io = of_store(&self.path);
+        // Only an index with all batches can repair the log.
+        self.update_index();
         let Recovered { log, index, was_rebuilt, .. } = Recovered::from_disk(&self.path)?;
         self.rebuilds.fetch_add(was_rebuilt.into(), Ordering::Relaxed);
-        let mut records = Transaction { log, index, batch: WriteBatch::default() };
-        if let Some(loss) = records.get(LOSS_KEY).map_err(io)? {
+        let mut changed =
+            Transaction::on(ConfirmedRecords::new(&self.path, log, index).map_err(io)?);
+        if let Some(loss) = changed.get(LOSS_KEY).map_err(io)? {
             warn_of_loss(&self.path, &String::from_utf8_lossy(&loss), S::EFFECT_OF_LOSS);
-            S::repair(&mut records).and_then(|()| records.remove(LOSS_KEY)).map_err(io)?;
-            self.commit(&mut records)?;
+            S::repair(&mut changed).and_then(|()| changed.remove(LOSS_KEY)).map_err(io)?;
         }
-        records.index.publish(records.end()).map_err(io)?;
+        let mut records = self.commit(changed)?;
+        self.publish(&mut records).map_err(io)?;
         Ok(records)
     }
 
-    fn commit(&self, records: &mut Transaction<S>) -> Result<(), StorageError> {
-        let batch = std::mem::take(&mut records.batch);
+    fn commit(&self, changed: Transaction<S>) -> Result<ConfirmedRecords<S>, StorageError> {
+        let Transaction { mut records, batch } = changed;
         if batch.0.is_empty() {
-            return Ok(());
+            return Ok(records);
         }
         let commit = || {
-            // The blocks come first, so that a full disk leaves no batch that the index cannot
-            // take.
-            records.index.write()?;
+            // The blocks come first, so that a full disk cannot let the log run ahead.
+            if records.unindexed_bytes() + batch.0.len() as u64 > UNINDEXED_BYTES_MAX {
+                records.index.write()?;
+            }
             records.log.append(&batch)?;
             records.log.file.sync_data()?;
             records.log.synced = records.log.bytes;
-            records.confirm(&self.path)
+            self.confirm(&mut records).map(|()| records)
         };
         self.watch.during(commit).map_err(|cause| self.failure.record(of_store(&self.path)(cause)))
     }
 
-    fn compact_if_sparse(&self, records: Transaction<S>) {
+    fn confirm(&self, records: &mut ConfirmedRecords<S>) -> io::Result<()> {
+        // Without this lock, a reader in this process would read the new batch from the log.
+        let mut known = self.known.lock();
+        records.confirm()?;
+        let former = known.replace(records.clone());
+        // Readers need not wait while the former nodes are freed.
+        drop((known, former));
+        Ok(())
+    }
+
+    /// Confirms the records, and writes all of them to the index.
+    fn publish(&self, records: &mut ConfirmedRecords<S>) -> io::Result<()> {
+        records.index.write()?;
+        self.confirm(records)
+    }
+
+    fn compact_if_sparse(&self, records: ConfirmedRecords<S>) {
         let end = records.end();
         let compacted = if is_log_sparse(end, self.postponed_at.load(Ordering::Relaxed)) {
             let compacted = self.compact(records);
@@ -286,42 +310,46 @@ impl<S: RecordSchema> SharedDatabase<S> {
         }
     }
 
-    fn compact(&self, mut records: Transaction<S>) -> io::Result<()> {
+    fn compact(&self, mut records: ConfirmedRecords<S>) -> io::Result<()> {
         let generation = records.log.generation + 1;
         records.log = recovery::log_of(&self.path, generation, &mut records.index)?;
-        records.confirm(&self.path)?;
+        self.publish(&mut records)?;
         let end = records.end();
         records.index.compact(&self.path, end)?;
         // An open file would keep its space.
-        *self.blocks.lock() = None;
+        *self.known.lock() = None;
         Ok(())
     }
 }
 
+impl<S: RecordSchema> Drop for SharedDatabase<S> {
+    /// Gives the last batches their second copy, unless another process is at work.
+    fn drop(&mut self) {
+        if self.known.get_mut().as_ref().is_some_and(|known| known.unindexed_bytes() > 0)
+            && let Ok(Some(_lock)) = file_lock::try_hold(&self.lock_path())
+        {
+            self.update_index();
+        }
+    }
+}
+
 impl<S: RecordSchema> Transaction<S> {
+    fn on(records: ConfirmedRecords<S>) -> Self {
+        Self { records, batch: WriteBatch::default() }
+    }
+
     pub fn insert(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
-        if self.index.set(key, Some(value))? {
+        if self.records.index.set(key, Some(value))? {
             self.batch.insert(key, value);
         }
         Ok(())
     }
 
     pub fn remove(&mut self, key: &[u8]) -> io::Result<()> {
-        if self.index.set(key, None)? {
+        if self.records.index.set(key, None)? {
             self.batch.remove(key);
         }
         Ok(())
-    }
-
-    fn end(&self) -> LogEnd {
-        self.log.end(self.index.contents())
-    }
-
-    /// Records that the log is durable, and shows its batches to readers.
-    fn confirm(&mut self, database: &Path) -> io::Result<()> {
-        let end = self.end();
-        EndFile::open(database)?.write(end)?;
-        self.index.publish(end)
     }
 }
 
@@ -329,7 +357,7 @@ impl<S> Deref for Transaction<S> {
     type Target = RecordTree;
 
     fn deref(&self) -> &RecordTree {
-        &self.index.tree
+        &self.records.index.tree
     }
 }
 

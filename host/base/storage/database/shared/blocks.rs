@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -72,14 +72,15 @@ impl BlockPointer {
 
 pub struct BlockFile {
     pub file: File,
+    pub inode: u64,
     /// Nodes by their checksums.
     // No owner: an evicted node is read again.
     nodes: Mutex<HashMap<u128, Arc<TreeNode>>>,
 }
 
 impl BlockFile {
-    pub fn new(file: File) -> Arc<Self> {
-        Arc::new(Self { file, nodes: Mutex::default() })
+    pub fn new(file: File) -> io::Result<Arc<Self>> {
+        Ok(Arc::new(Self { inode: file.metadata()?.ino(), file, nodes: Mutex::default() }))
     }
 
     pub fn read(&self, pointer: &BlockPointer) -> io::Result<Vec<u8>> {

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::super::Database;
+use super::super::end::EndFile;
 use super::super::tests::{Records, flip, place};
 use super::*;
 
@@ -139,7 +140,8 @@ proptest! {
             let written = (log.metadata().unwrap().len() - start) as usize;
             log.set_len(start + torn.index(written) as u64).unwrap();
         }
-        prop_assert_eq!(records(&survivor).len(), 50, "a reader sees only confirmed batches");
+        let confirmed = if steps_done < 3 { 50 } else { 100 };
+        prop_assert_eq!(records(&survivor).len(), confirmed, "a reader sees no other batches");
         put(&survivor, 100..101, Some(b"new"));
         survivor.scrub().unwrap();
         prop_assert_eq!(records(&survivor).len(), if steps_done < 2 { 51 } else { 101 });
@@ -165,6 +167,42 @@ fn no_write_comes_between_a_read_and_its_change() {
 }
 
 #[test]
+fn the_index_is_written_for_many_batches_at_once() {
+    let (_directory, path) = place();
+    let [writer, reader] = [open(&path), open(&path)];
+    let index = || fs::read(path.join("index/tree")).unwrap();
+    let (mut last, mut writes) = (index(), 0);
+    for number in 0..250 {
+        put(&writer, number..number + 1, Some(&[7; 10_000]));
+        assert!(reader.read(|tree| tree.get(&key(number))).unwrap().is_some());
+        writes += u32::from(std::mem::replace(&mut last, index()) != last);
+    }
+    assert_eq!(writes, 2);
+    // The batches that only the log and the memory have can repair the log, too.
+    fs::remove_file(path.join("log-1")).unwrap();
+    put(&writer, 250..251, Some(b"last"));
+    drop(writer);
+    fs::remove_file(path.join("log-2")).unwrap();
+    assert_eq!(records(&open(&path)).len(), 251);
+}
+
+#[test]
+fn no_batch_goes_to_a_log_that_was_replaced() {
+    let (_directory, path) = place();
+    let survivor = open(&path);
+    put(&survivor, 0..9, Some(b"old"));
+    // A compaction is killed as soon as its log has a name.
+    let mut killed = open(&path).confirmed().unwrap();
+    let second_name = path.with_extension("kept");
+    fs::hard_link(path.join("log-1"), &second_name).unwrap();
+    recovery::log_of(&path, 2, &mut killed.index).unwrap();
+    fs::rename(&second_name, path.join("log-1")).unwrap();
+    put(&survivor, 9..10, Some(b"new"));
+    fs::remove_dir_all(path.join("index")).unwrap();
+    assert_eq!(records(&open(&path)).len(), 10);
+}
+
+#[test]
 fn a_purge_leaves_no_removed_key() {
     let (_directory, path) = place();
     let database = open(&path);
@@ -172,6 +210,8 @@ fn a_purge_leaves_no_removed_key() {
     for text in ["secret", "visible"] {
         database.write(|it| (0..200).try_for_each(|at| it.insert(&name(at, text), b""))).unwrap();
     }
+    // An opening brings the index up to date.
+    open(&path);
     database.write(|it| (0..200).try_for_each(|at| it.remove(&name(at, "secret")))).unwrap();
     let has_secret = |name| fs::read(path.join(name)).unwrap().windows(6).any(|it| it == b"secret");
     assert!(has_secret("index/tree") && has_secret("log-1"));

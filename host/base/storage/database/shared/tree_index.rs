@@ -31,7 +31,7 @@ const SLACK_BYTES: u64 = 4 << 20;
 /// Most bytes of a log whose changes stay in memory while the log is replayed.
 const UNWRITTEN_BYTES_MAX: usize = 8 << 20;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 struct TreeHead {
     end: LogEnd,
     root: BlockPointer,
@@ -42,6 +42,8 @@ struct TreeHead {
 pub struct TreeIndex<S> {
     pub tree: RecordTree,
     contents: RecordSum,
+    /// The head that this index has last read or written.
+    head: Option<TreeHead>,
     /// The place of the root; `None` while the tree has unwritten changes.
     root: Option<BlockPointer>,
     unwritten_bytes: usize,
@@ -57,16 +59,17 @@ impl<S: RecordSchema> TreeIndex<S> {
     pub fn latest(database: &Path, open: Option<Arc<BlockFile>>) -> io::Result<(Self, LogEnd)> {
         let path = path_in(database);
         let blocks = match open {
-            Some(open) if open.file.metadata()?.ino() == path.metadata()?.ino() => open,
-            _ => BlockFile::new(private_file::open_existing(&path)?),
+            Some(open) if open.inode == path.metadata()?.ino() => open,
+            _ => BlockFile::new(private_file::open_existing(&path)?)?,
         };
         let mut head = [0; HEAD_BYTES];
         blocks.file.read_exact_at(&mut head, 0)?;
-        let TreeHead { end, root, file_bytes, copied_bytes } =
-            decode(&head).map_err(|_| damaged())?;
+        let head = decode(&head).map_err(|_| damaged())?;
+        let TreeHead { end, root, file_bytes, copied_bytes } = head;
         let index = Self {
             tree: RecordTree { root: blocks.node(&root)?, blocks },
             contents: end.contents,
+            head: Some(head),
             root: Some(root),
             unwritten_bytes: 0,
             file_bytes,
@@ -74,6 +77,25 @@ impl<S: RecordSchema> TreeIndex<S> {
             schema: PhantomData,
         };
         Ok((index, end))
+    }
+
+    /// Returns whether this index is `published`, apart from its changes in memory.
+    pub fn is_based_on(&self, published: &Self) -> bool {
+        Arc::ptr_eq(&self.tree.blocks, &published.tree.blocks) && self.head == published.head
+    }
+
+    /// Returns the length of the log that the head names.
+    pub fn published_bytes(&self) -> u64 {
+        self.head.map_or(0, |head| head.end.bytes)
+    }
+
+    pub const fn is_written(&self) -> bool {
+        self.root.is_some()
+    }
+
+    /// Applies a batch in memory.
+    pub fn set_all(&mut self, batch: &WriteBatch) -> io::Result<()> {
+        batch.changes().try_for_each(|(key, value)| self.set(key, value).map(drop))
     }
 
     /// Changes a record, and the records that derive from it. Returns whether anything has changed.
@@ -109,7 +131,7 @@ impl<S: RecordSchema> TreeIndex<S> {
     pub fn publish(&mut self, end: LogEnd) -> io::Result<()> {
         let root = self.write()?;
         let Self { file_bytes, copied_bytes, .. } = *self;
-        let head = encode(&TreeHead { end, root, file_bytes, copied_bytes });
+        let head = encode(self.head.insert(TreeHead { end, root, file_bytes, copied_bytes }));
         debug_assert_eq!(head.len(), HEAD_BYTES);
         self.tree.blocks.file.write_all_at(&head, 0)
     }
@@ -140,10 +162,11 @@ impl<S: RecordSchema> TreeIndex<S> {
     fn empty(path: &Path) -> io::Result<Self> {
         let mut options = OpenOptions::new();
         let options = options.read(true).write(true).create(true).truncate(true);
-        let blocks = BlockFile::new(private_file::open(path, options)?);
+        let blocks = BlockFile::new(private_file::open(path, options)?)?;
         Ok(Self {
             tree: RecordTree { blocks, root: Arc::default() },
             contents: RecordSum::default(),
+            head: None,
             root: None,
             unwritten_bytes: 0,
             file_bytes: HEAD_BYTES as u64,
@@ -177,9 +200,7 @@ impl<S: RecordSchema> RecordIndex for TreeIndex<S> {
     }
 
     fn apply(&mut self, batch: &WriteBatch) -> io::Result<()> {
-        for (key, value) in batch.changes() {
-            self.set(key, value)?;
-        }
+        self.set_all(batch)?;
         self.unwritten_bytes += batch.0.len();
         if self.unwritten_bytes > UNWRITTEN_BYTES_MAX {
             self.write()?;
@@ -189,6 +210,12 @@ impl<S: RecordSchema> RecordIndex for TreeIndex<S> {
 
     fn read_all<T>(&mut self, read: impl FnOnce(AllRecords) -> T) -> io::Result<T> {
         Ok(read(&mut self.tree.starting_with(0..DERIVED_KEYS.start)))
+    }
+}
+
+impl<S> Clone for TreeIndex<S> {
+    fn clone(&self) -> Self {
+        Self { tree: self.tree.clone(), ..*self }
     }
 }
 
