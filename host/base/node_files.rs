@@ -9,7 +9,6 @@
 
 mod mounts;
 
-use std::cell::{OnceCell, RefCell};
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{DirEntry, File, Metadata, OpenOptions};
@@ -18,6 +17,7 @@ use std::os::fd::{AsFd, AsRawFd as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 
@@ -64,11 +64,11 @@ pub fn protect(path: &Path) {
 pub struct NodeFiles {
     /// The paths of [`IN_USE`] that exist.
     in_use: Vec<(PathBuf, FileId)>,
-    mounts: OnceCell<MountTable>,
+    mounts: OnceLock<MountTable>,
     /// Inodes of all files in the data directories in use.
-    inodes: OnceCell<HashSet<FileId>>,
+    inodes: OnceLock<HashSet<FileId>>,
     /// The directory of the last file, and the result for it: most files have neighbours.
-    last: RefCell<Option<(PathBuf, Option<PathBuf>)>>,
+    last: Mutex<Option<(PathBuf, Option<PathBuf>)>>,
 }
 
 /// The reason why a file is refused.
@@ -102,9 +102,9 @@ impl Default for NodeFiles {
         });
         Self {
             in_use: in_use.collect(),
-            mounts: OnceCell::new(),
-            inodes: OnceCell::new(),
-            last: RefCell::new(None),
+            mounts: OnceLock::new(),
+            inodes: OnceLock::new(),
+            last: Mutex::new(None),
         }
     }
 }
@@ -113,7 +113,11 @@ impl NodeFiles {
     /// Refuses an open file or directory that belongs to a node.
     pub fn check(&self, file: impl AsFd) -> io::Result<()> {
         let file = File::from(file.as_fd().try_clone_to_owned()?);
-        let metadata = file.metadata()?;
+        self.check_open(&file, &file.metadata()?)
+    }
+
+    /// Does the same for a caller that has the file's metadata.
+    pub fn check_open(&self, file: &File, metadata: &Metadata) -> io::Result<()> {
         let path = std::fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
         if let Some(data) = self.data_directory_of(&path, metadata.is_dir()) {
             return Err(io::Error::other(RefusedFile::Data(data)));
@@ -121,10 +125,10 @@ impl NodeFiles {
         if !metadata.is_file() {
             return Ok(());
         }
-        if self.in_use.iter().any(|(_, id)| *id == id_of(&metadata)) || begins_as_secret(&file) {
+        if self.in_use.iter().any(|(_, id)| *id == id_of(metadata)) || begins_as_secret(file) {
             return Err(io::Error::other(RefusedFile::Secret));
         }
-        match self.directory_with_other_name(&path, &metadata) {
+        match self.directory_with_other_name(&path, metadata) {
             Some(data) => Err(io::Error::other(RefusedFile::Data(data))),
             None => Ok(()),
         }
@@ -136,7 +140,7 @@ impl NodeFiles {
         // Otherwise opening a pipe would wait for a writer.
         let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
         let opened = OpenOptions::new().read(true).custom_flags(nonblocking).open(path);
-        opened.map_or(Ok(()), |file| self.check(&file))
+        opened.map_or(Ok(()), |file| self.check_open(&file, &file.metadata()?))
     }
 
     /// Returns whether the file at `path` belongs to a node.
@@ -201,17 +205,17 @@ impl NodeFiles {
         let parent = path.parent().filter(|parent| parent.is_absolute())?;
         let mounts = self.mounts.get_or_init(MountTable::read);
         let above = |path: &Path| path.ancestors().find_map(|path| self.owner(path));
-        let last = self.last.borrow().clone();
+        let last = self.last.lock().clone();
         let above_parent = match last {
-            Some((last, found)) if last == parent => found,
+            Some((last, found)) if last.as_os_str() == parent.as_os_str() => found,
             _ => {
                 let found = above(parent).or_else(|| above(&mounts.without_binds(parent)?));
-                *self.last.borrow_mut() = Some((parent.to_owned(), found.clone()));
+                *self.last.lock() = Some((parent.to_owned(), found.clone()));
                 found
             }
         };
         let own = || if is_directory { self.owner(path) } else { self.owner_by_name(path) };
-        let mounted = || above(&mounts.without_binds(path).filter(|_| mounts.has_point(path))?);
+        let mounted = || above(&mounts.has_point(path).then(|| mounts.without_binds(path))??);
         above_parent.or_else(own).or_else(mounted)
     }
 
@@ -225,8 +229,9 @@ impl NodeFiles {
             1 => is_elsewhere(),
             _ => true,
         };
-        let (directory, _) = self.in_use.iter().find(|(path, _)| path.is_dir())?;
-        (has_other_names && self.inodes().contains(&id)).then(|| directory.clone())
+        let (directory, _) =
+            self.in_use.iter().find(|(path, _)| has_other_names && path.is_dir())?;
+        self.inodes().contains(&id).then(|| directory.clone())
     }
 
     fn inodes(&self) -> &HashSet<FileId> {

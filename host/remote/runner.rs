@@ -9,13 +9,14 @@ use anyhow::{Context as _, bail};
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_base::private_file;
-use compute_base::storage::digest_of;
 use compute_interface::client::NodeClient;
-use compute_jobs::job::{LimitsChoice, PolicyChoice, RunRequest, SliceError};
+use compute_jobs::job::{LimitsChoice, PolicyChoice, RunRequest, Slice, SliceError};
 use compute_layout::Verdict;
 use compute_proof::{Blob, SliceProof};
 use compute_runner::batch::{BatchPart, BatchRequest, Failure, ReadySlice, SliceReport};
 use compute_runner::{RunAnswer, RunError, RunResult};
+use compute_sandbox::Input as _;
+use compute_sandbox::digest::HashThreads;
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
@@ -185,7 +186,8 @@ impl SellerRunner {
             Err(error) => job.explain(error, &self.session.seller.node.name),
         };
         let error = error.context(format!("`{}`", file.display()));
-        if block_in_place(|| blob_at(&job.path)).ok() != Some(job.expected.input) {
+        let blob_now = || blob_of(&Slice::from_file(&job.path, u64::MAX)?);
+        if block_in_place(blob_now).ok() != Some(job.expected.input) {
             return Ok(failure_of(SliceError::Changed { path: file }).into());
         }
         match code_of(&error).filter(|code| OF_ONE_FILE.contains(code)) {
@@ -290,15 +292,14 @@ fn job_of(request: RunRequest, batch: &BatchChoices) -> Result<RemoteJob, Failur
     let RunRequest { job: spec, slice, options } = request;
     spec.settings.check().map_err(failure_of)?;
     let path = slice.path().map(Path::to_owned).unwrap_or_default();
-    let unreadable = |cause| failure_of(SliceError::Open { path: path.clone(), cause });
-    let expected = spec.on(blob_at(&path).map_err(unreadable)?);
+    let expected = spec.on(blob_of(&slice).map_err(failure_of)?);
     let (limits, policy, no_cache) = (batch.limits, batch.policy.clone(), batch.no_cache);
     Ok(RemoteJob { spec, expected, path, id: options.id, limits, policy, no_cache, stream: None })
 }
 
-fn blob_at(path: &Path) -> std::io::Result<Blob> {
-    let mut file = std::fs::File::open(path)?;
-    Ok(Blob { bytes: file.metadata()?.len(), blake3: digest_of(&mut file)? })
+fn blob_of(slice: &Slice) -> Result<Blob, SliceError> {
+    let opened = slice.open(&HashThreads::new(1), &AtomicU64::new(0))?;
+    Ok(Blob { blake3: opened.digest(), bytes: opened.len() })
 }
 
 fn failure_of(error: impl Into<RunError>) -> Failure {

@@ -33,9 +33,9 @@ impl MountTable {
         Self(table.split(|byte| *byte == b'\n').filter_map(mount).collect())
     }
 
-    /// Returns whether something is mounted at `path`.
+    /// Returns whether something is mounted at `path`, which the kernel has spelt.
     pub fn has_point(&self, path: &Path) -> bool {
-        self.0.iter().any(|mount| mount.point == path)
+        self.0.iter().any(|mount| mount.point.as_os_str() == path.as_os_str())
     }
 
     /// Returns the path of the same file through the mount that shows most of its device. A bind

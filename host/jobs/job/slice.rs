@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use compute_base::digest::Digest;
+use compute_base::node_files::NodeFiles;
 use compute_sandbox::digest::{GROUP_BYTES, HashThreads, Tree};
 use compute_sandbox::{HELD_BYTES_MAX, Input, InputError};
 
@@ -82,6 +83,7 @@ impl RunNames {
 pub struct Slice {
     source: ByteSource,
     names: RunNames,
+    guard: Option<Arc<NodeFiles>>,
 }
 
 #[derive(Clone)]
@@ -93,11 +95,16 @@ enum ByteSource {
 
 impl Slice {
     const fn unnamed(source: ByteSource) -> Self {
-        Self { source, names: RunNames { file: None, module: None } }
+        Self { source, names: RunNames { file: None, module: None }, guard: None }
     }
 
     pub fn with_names(self, names: RunNames) -> Self {
         Self { names, ..self }
+    }
+
+    /// Refuses the file when it is opened, if it belongs to a node.
+    pub fn guarded_by(self, nodes: Arc<NodeFiles>) -> Self {
+        Self { guard: Some(nodes), ..self }
     }
 
     pub const fn names(&self) -> &RunNames {
@@ -180,7 +187,7 @@ impl Slice {
                 Ok(content.into_slice(BackingFiles::Parts(parts.clone()), parts.bytes()))
             }
             ByteSource::File { path, bytes_max, expected, .. } => {
-                let slice = open_file(path, *bytes_max, threads, progress)?;
+                let slice = open_file(path, *bytes_max, self.guard.as_deref(), threads, progress)?;
                 let is_expected = expected.is_none_or(|expected| expected == slice.digest);
                 if is_expected {
                     Ok(slice)
@@ -212,16 +219,19 @@ fn checked_len(path: &Path, metadata: &Metadata, max: u64) -> Result<u64, SliceE
 fn open_file(
     path: &Path,
     bytes_max: u64,
+    guard: Option<&NodeFiles>,
     threads: &HashThreads,
     progress: &AtomicU64,
 ) -> Result<OpenSlice, SliceError> {
     // Without O_NONBLOCK, opening a path that has become a FIFO would wait for a writer.
     let nonblock = rustix::fs::OFlags::NONBLOCK.bits() as i32;
     let opened = OpenOptions::new().read(true).custom_flags(nonblock).open(path);
-    let file = opened.map_err(|cause| SliceError::Open { path: path.to_owned(), cause })?;
+    let not_open = |cause| SliceError::Open { path: path.to_owned(), cause };
+    let file = opened.map_err(not_open)?;
     let metadata = |file: &File| file.metadata().map_err(|cause| SliceError::reading(path, cause));
     let before = metadata(&file)?;
     let bytes = checked_len(path, &before, bytes_max)?;
+    guard.map_or(Ok(()), |nodes| nodes.check_open(&file, &before)).map_err(not_open)?;
 
     let read = |offset: u64, buffer: &mut [u8]| {
         file.read_exact_at(buffer, offset).map_err(|cause| {

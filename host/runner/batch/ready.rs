@@ -40,7 +40,7 @@ impl BatchRequest {
         bytes_max: u64,
     ) -> Result<Vec<ReadySlice>, BatchError> {
         let Self { job, files, options: own, wanted: _ } = self;
-        let nodes = NodeFiles::default();
+        let nodes = Arc::new(NodeFiles::default());
         let assets = job.assets.into_iter().map(|asset| asset.read(stored, &nodes));
         let assets = assets.collect::<Result<_, _>>()?;
         let Allowance { mut limits, timeout_ms } = job.limits.or(allowance);
@@ -66,16 +66,20 @@ impl BatchRequest {
             let BatchFile { path, copy, known_output, parts, input_name } = file;
             let name = path.into_path();
             // The command has made a copy itself.
-            let allowed = if copy.is_some() { Ok(()) } else { nodes.check_path(&name) };
+            let is_users = copy.is_none();
             let content = copy.map_or_else(|| name.clone(), Binary::into_path);
             let open = || {
-                let slice = allowed
-                    .map_err(|cause| SliceError::Open { path: content.clone(), cause })
-                    .and_then(|()| match parts.is_empty() {
-                        true => Slice::from_file(content, bytes_max),
-                        false => Slice::from_parts(parts, bytes_max),
-                    })
-                    .map_err(|error| slice_failure(&name, &error.into()))?;
+                let slice = match parts.is_empty() {
+                    true if is_users => {
+                        Slice::from_file(content, bytes_max).map(|it| it.guarded_by(nodes.clone()))
+                    }
+                    true => Slice::from_file(content, bytes_max),
+                    false if is_users && let Err(cause) = nodes.check_path(&name) => {
+                        Err(SliceError::Open { path: content, cause })
+                    }
+                    false => Slice::from_parts(parts, bytes_max),
+                };
+                let slice = slice.map_err(|error| slice_failure(&name, &error.into()))?;
                 let file_name = name.file_name().map(|name| name.to_string_lossy());
                 let slice = slice.with_names(RunNames::new(file_name.as_deref(), module_name));
                 let workload = workload.clone().or_else(|| Workload::of_file(&name));
