@@ -212,15 +212,23 @@ impl StoredModules {
     /// Returns the digest of the module, if it is stored, or if it comes with the program. A stored
     /// module takes precedence over a built-in one of its name.
     pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
+        // The files answer during a change, which waits for the disk.
+        let index = self.index.try_lock().filter(|index| index.is_some());
+        let index = index.as_deref().and_then(Option::as_ref);
         let digest = match key {
             ModuleKey::Digest(digest) => Some(*digest),
             ModuleKey::Name(name) => {
-                let built_in = || built_in_named(name.as_str()).map(BuiltInModule::digest);
-                self.named(name)?.map(|named| named.digest).or_else(built_in)
+                let named = match index {
+                    Some(index) => index.named(name).map(|named| named.digest),
+                    None => self.named(name)?.map(|named| named.digest),
+                };
+                named.or_else(|| built_in_named(name.as_str()).map(BuiltInModule::digest))
             }
         };
+        let is_stored =
+            |it: &Digest| index.map_or_else(|| self.contains(it), |all| all.module(it).is_some());
         digest
-            .filter(|digest| self.workload_of(digest).is_some() || self.contains(digest))
+            .filter(|digest| self.workload_of(digest).is_some() || is_stored(digest))
             .ok_or_else(|| StoredError::NotFound(key.clone()))
     }
 
