@@ -213,6 +213,8 @@ pub(super) struct UnsignedResult {
     log: Vec<u8>,
     job: Digest,
     replay_key: Option<Digest>,
+    /// Whether the output has yet to enter the output cache.
+    pub waits_for_cache: bool,
 }
 
 impl UnsignedResult {
@@ -232,7 +234,7 @@ impl UnsignedResult {
         let replay_key = is_replayable.then(|| replay_key(&job, unpinned));
         let proof = UnsignedProof::new(Claim::of(id, job, &execution), observed)?;
         let Execution { output, log, .. } = execution;
-        Ok(Self { proof, output, log, job: job_digest, replay_key })
+        Ok(Self { proof, output, log, job: job_digest, replay_key, waits_for_cache: false })
     }
 
     pub(super) const fn claim(&self) -> &Claim {

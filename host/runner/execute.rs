@@ -20,6 +20,10 @@ use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult}
 use super::proof_store::ProofRecord;
 use super::{ResultKey, RunnerCore};
 
+/// The proof writer keeps outputs up to this length, many at once. A longer one would delay the
+/// proofs of others there.
+const GROUPED_OUTPUT_BYTES_MAX: usize = 16 << 10;
+
 /// The slice of a request, and the time it took to open and hash it.
 pub struct OpenedSlice {
     pub slice: OpenSlice,
@@ -173,9 +177,12 @@ impl RunnerCore {
         if let Some(parts) = self.modules.parts() {
             parts.renew(&options.tenant, spec, &job);
         }
-        let result = UnsignedResult::of(id, job, options.unpinned, execution, observed)?;
+        let mut result = UnsignedResult::of(id, job, options.unpinned, execution, observed)?;
         if let Some((cache, reserve)) = self.outputs_for(request) {
-            cache.keep(&result.claim().output(), result.output(), reserve);
+            result.waits_for_cache = result.output().len() <= GROUPED_OUTPUT_BYTES_MAX;
+            if !result.waits_for_cache {
+                cache.keep(vec![(result.claim().output(), result.output())], reserve);
+            }
         }
         Ok(result)
     }

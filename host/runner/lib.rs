@@ -47,7 +47,7 @@ use compute_market::Market;
 use compute_proof::{Agreement, Certificate, SliceProof};
 use compute_sandbox::digest::HashThreads;
 use compute_sandbox::isolation::{Isolation, WorkerPool};
-use compute_sandbox::{Compiler, GateLimits, Sandbox};
+use compute_sandbox::{Compiler, GateLimits, Priority, Sandbox};
 
 use self::active_runs::ActiveRuns;
 pub use self::active_runs::{ActiveRun, RunProgress};
@@ -110,7 +110,7 @@ struct RunnerCore {
     cluster: OnceLock<Arc<dyn ClusterRunner>>,
     /// The ledger and the prices, in a node that serves.
     billing: OnceLock<Billing>,
-    /// Whether results wait for others, to share a signature with them.
+    /// Whether results wait for others, to share a signature and a write with them.
     gathers: AtomicBool,
 }
 
@@ -138,6 +138,8 @@ impl WorkloadRunner {
             .max_capacity(capacity.results_bytes_max)
             .weigher(weight)
             .build();
+        // A command waits for all its slices, so they may as well share a write.
+        let gathers = AtomicBool::new(store.is_some() && Priority::current() == Priority::Command);
         Ok(Self(Arc::new(RunnerCore {
             sandbox,
             modules: modules.into(),
@@ -147,7 +149,7 @@ impl WorkloadRunner {
             outputs: OnceLock::new(),
             results,
             flights: SingleFlight::default(),
-            writer: Arc::default(),
+            writer: ProofWriter::start(),
             hash_threads: HashThreads::new(jobs.min(cores())),
             active: ActiveRuns::default(),
             permits: FairSemaphore::new(jobs, capacity.spare_jobs, WAITING_MAX),
@@ -158,7 +160,7 @@ impl WorkloadRunner {
             counts: AnswerCounts::default(),
             cluster: OnceLock::new(),
             billing: OnceLock::new(),
-            gathers: AtomicBool::new(false),
+            gathers,
         })))
     }
 

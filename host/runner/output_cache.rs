@@ -11,7 +11,7 @@
 //! | ring  | each output at its position, modulo the length of the ring                     |
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, BufWriter, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
@@ -56,12 +56,14 @@ impl OutputCache {
         (Digest::of(&bytes) == output.blake3).then_some(bytes)
     }
 
-    /// Keeps an output that fits. A failure costs only another run of its guest.
-    pub fn keep(&self, output: &Blob, bytes: &[u8], reserve: &Reserve) {
+    /// Keeps the outputs that fit. A failure costs only another run of their guests.
+    pub fn keep(&self, mut outputs: Vec<(Blob, &[u8])>, reserve: &Reserve) {
+        outputs.retain(|(output, _)| self.takes(output));
+        let bytes = outputs.iter().map(|(output, _)| output.bytes).sum();
         // A write beyond `ulimit -f` would end the process.
-        let is_allowed = self.bytes_max <= process::file_bytes_max();
-        if is_allowed && self.takes(output) && reserve.check(output.bytes).is_ok() {
-            let _ = self.write(output, bytes);
+        if bytes > 0 && self.bytes_max <= process::file_bytes_max() && reserve.check(bytes).is_ok()
+        {
+            let _ = self.write(&outputs, bytes);
         }
     }
 
@@ -89,27 +91,44 @@ impl OutputCache {
         if is_usable { Ok(0) } else { self.clean() }
     }
 
-    fn write(&self, output: &Blob, bytes: &[u8]) -> io::Result<()> {
+    /// Writes outputs of `bytes` bytes in all.
+    fn write(&self, outputs: &[(Blob, &[u8])], bytes: u64) -> io::Result<()> {
         let file = file_lock::open(&self.path)?;
         private_file::check(&self.path)?;
-        // The lock covers only the claim of a place.
+        // The lock covers only the claim of the places.
         file.lock()?;
-        let position = self.claim(&file, output)?;
+        let [[_, start]] = read_pairs(&file, 0);
+        write_pair(&file, 0, [self.bytes_max, start.wrapping_add(bytes)])?;
+        let mut end = start;
+        for (output, _) in outputs {
+            end = end.wrapping_add(output.bytes);
+            self.claim_slot(&file, &output.blake3, end)?;
+        }
         file.unlock()?;
-        let (offset, before_wrap) = self.span(position, output.bytes);
-        file.write_all_at(&bytes[..before_wrap], offset)?;
-        file.write_all_at(&bytes[before_wrap..], self.ring_start())
+
+        let mut ring = BufWriter::new(&file);
+        let mut position = start;
+        for (output, bytes) in outputs {
+            let (offset, before_wrap) = self.span(position, output.bytes);
+            if position == start || offset == self.ring_start() {
+                ring.seek(SeekFrom::Start(offset))?;
+            }
+            ring.write_all(&bytes[..before_wrap])?;
+            if before_wrap < bytes.len() {
+                ring.seek(SeekFrom::Start(self.ring_start()))?;
+                ring.write_all(&bytes[before_wrap..])?;
+            }
+            position = position.wrapping_add(output.bytes);
+        }
+        ring.flush()
     }
 
-    /// Returns the position for an output, and gives it its former slot, or else the oldest.
-    fn claim(&self, file: &File, output: &Blob) -> io::Result<u64> {
-        let [[_, position]] = read_pairs(file, 0);
-        let end = position.wrapping_add(output.bytes);
-        write_pair(file, 0, [self.bytes_max, end])?;
-        let (bucket, tag) = self.place_of(&output.blake3);
+    /// Gives the output that ends at the position `end` its former slot, or else the oldest.
+    fn claim_slot(&self, file: &File, output: &Digest, end: u64) -> io::Result<()> {
+        let (bucket, tag) = self.place_of(output);
         let slots = (0..).zip(read_pairs::<BUCKET_SLOTS>(file, bucket));
         let (slot, _) = slots.min_by_key(|(_, [own, end])| (*own != tag, *end)).unwrap_or_default();
-        write_pair(file, bucket + slot * PAIR_BYTES, [tag, end]).map(|()| position)
+        write_pair(file, bucket + slot * PAIR_BYTES, [tag, end])
     }
 
     fn takes(&self, output: &Blob) -> bool {
@@ -159,13 +178,17 @@ mod tests {
         fn the_newest_outputs_stay_within_the_limit_and_none_is_false(
             bytes_max in 0..20_000_u64,
             lengths in prop::collection::vec(1..6_000_usize, 1..=BUCKET_SLOTS),
+            group in 1..5_usize,
             damaged: prop::sample::Index,
         ) {
             let directory = tempfile::tempdir().unwrap();
             let cache = OutputCache::new(directory.path(), bytes_max);
-            let keep = |output: &[u8]| cache.keep(&blob(output), output, &Reserve::new(vec![], 0));
+            let keep = |outputs: &[Vec<u8>]| {
+                let outputs = outputs.iter().map(|output| (blob(output), &output[..]));
+                cache.keep(outputs.collect(), &Reserve::new(vec![], 0));
+            };
             let mut outputs = Vec::from_iter((1..).zip(lengths).map(|(byte, it)| vec![byte; it]));
-            outputs.iter().for_each(|output| keep(output));
+            outputs.chunks(group).for_each(keep);
             let mut file = fs::read(&cache.path).unwrap_or_default();
             prop_assert!(file.len() as u64 <= bytes_max);
 
@@ -182,7 +205,7 @@ mod tests {
             }
             for output in outputs.iter().rev() {
                 prop_assert!(cache.read(&blob(output)).is_none_or(|found| found == *output));
-                keep(output);
+                keep(std::slice::from_ref(output));
                 prop_assert!(cache.read(&blob(output)).is_some());
             }
         }

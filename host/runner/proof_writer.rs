@@ -1,8 +1,10 @@
 //! End of a run: its proof is signed, then made durable, then sent to the caller, in this order.
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc};
+use std::thread::Builder;
 use std::time::Duration;
 
 use compute_base::digest::Digest;
@@ -10,7 +12,7 @@ use compute_base::round_robin::RoundRobin;
 use compute_base::storage::StorageError;
 use compute_jobs::job::{RunNames, Tenant};
 use compute_market::{Bill, Market, UnsoldResults};
-use compute_proof::{BATCH_MAX, Claim, SliceProof, UnsignedProof};
+use compute_proof::{BATCH_MAX, Blob, Claim, SliceProof, UnsignedProof};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -22,9 +24,10 @@ use super::members::signed_proofs::without_signature;
 use super::single_flight::Leader;
 use super::{NewProof, ResultKey, RunStep, RunnerCore};
 
-/// Time for which a runner that gathers results waits for more of them. A signature takes 20 us,
-/// and its check 50 us.
-const GATHER: Duration = Duration::from_millis(2);
+/// A runner that gathers results waits for more of them in steps, as long as each step brings some.
+/// A signature takes 20 us, its check 50 us, and a sync more.
+const GATHER_STEP: Duration = Duration::from_millis(2);
+const GATHER_STEPS_MAX: usize = 4;
 
 /// Most results of one write. In longer writes, each result takes less time, but other tenants wait
 /// for the end of the write: with 256, one slice in a hundred takes twice as long beside a flood
@@ -118,6 +121,11 @@ impl FinishedResult {
         }
     }
 
+    fn uncached_output(&self) -> Option<(Blob, &[u8])> {
+        let Self::Own(result) = self else { return None };
+        result.waits_for_cache.then(|| (result.claim().output(), result.output()))
+    }
+
     fn unsigned_proof(&self) -> UnsignedProof {
         match self {
             Self::Own(result) => result.unsigned_proof(),
@@ -161,8 +169,11 @@ impl FinishedRun {
 /// signature and one write to disk. With a thread for each proof, the cores would be busy waking
 /// threads that only wait for the disk. The number of results is bounded by the number of active
 /// requests.
-#[derive(Default)]
-pub struct ProofWriter(Mutex<ProofBatch>);
+pub struct ProofWriter {
+    batch: Mutex<ProofBatch>,
+    /// Wakes the thread, which ends with this sender.
+    thread: mpsc::SyncSender<WriterGuard>,
+}
 
 #[derive(Default)]
 struct ProofBatch {
@@ -184,6 +195,20 @@ impl ProofBatch {
 }
 
 impl ProofWriter {
+    pub fn start() -> Arc<Self> {
+        // No owner: one guard exists at a time.
+        let (thread, guards) = mpsc::sync_channel::<WriterGuard>(1);
+        let work = move || {
+            for guard in guards {
+                // The panic hook has reported a panic, and the guard has dropped the answers.
+                let _ = catch_unwind(AssertUnwindSafe(|| guard.work()));
+            }
+        };
+        // If the system has no memory for a thread, those of the runs do the work.
+        let _ = Builder::new().name("proofs".to_owned()).spawn(work);
+        Arc::new(Self { batch: Mutex::default(), thread })
+    }
+
     fn add(self: Arc<Self>, run: FinishedRun) {
         let core = &run.reply.core;
         let takes_long = core.store.is_some() || core.gathers.load(Ordering::Relaxed);
@@ -192,35 +217,39 @@ impl ProofWriter {
         batch.finished.push_last(&tenant, run);
         if !std::mem::replace(&mut batch.has_writer, true) {
             drop(batch);
-            let guard = WriterGuard { writer: self, is_done: false };
-            if takes_long {
-                let (give, taken) = mpsc::sync_channel::<WriterGuard>(1);
-                let writer = std::thread::Builder::new().name("proofs".to_owned());
-                let work = move || taken.into_iter().for_each(WriterGuard::work);
-                match writer.spawn(work) {
-                    Ok(_) => drop(give.send(guard)),
-                    // The system has no memory for a thread, so this one does the work.
-                    Err(_) => guard.work(),
-                }
-            } else {
+            let guard = WriterGuard { writer: self.clone(), is_done: false };
+            if !takes_long {
                 // To sign takes less time than to wake another thread.
+                guard.work();
+            } else if let Err(mpsc::SendError(guard)) = self.thread.send(guard) {
                 guard.work();
             }
         }
     }
 
-    /// Returns whether further results are worth waiting for.
-    fn expects_more(&self) -> bool {
-        let batch = self.batch();
-        let core = batch.next().map(|run| &run.reply.core);
-        core.is_some_and(|core| {
+    /// Waits while further results are worth it.
+    fn gather(&self) {
+        let mut before = 0;
+        for _ in 0..GATHER_STEPS_MAX {
+            let batch = self.batch();
+            let Some(core) = batch.next().map(|run| &run.reply.core) else { return };
+            let finished = batch.finished.len();
             let in_progress = core.permits.waiting() + core.permits.in_use() as u64;
-            core.gathers.load(Ordering::Relaxed) && in_progress > batch.finished.len() as u64
-        })
+            let is_growing = (before + 1..WRITE_MAX).contains(&finished);
+            if !(core.gathers.load(Ordering::Relaxed)
+                && is_growing
+                && in_progress > finished as u64)
+            {
+                return;
+            }
+            drop(batch);
+            before = finished;
+            std::thread::sleep(GATHER_STEP);
+        }
     }
 
     fn batch(&self) -> MutexGuard<'_, ProofBatch> {
-        self.0.lock()
+        self.batch.lock()
     }
 }
 
@@ -233,9 +262,7 @@ struct WriterGuard {
 impl WriterGuard {
     fn work(mut self) {
         loop {
-            if self.writer.expects_more() {
-                std::thread::sleep(GATHER);
-            }
+            self.writer.gather();
             let finished: Vec<FinishedRun> = {
                 let mut batch = self.writer.batch();
                 batch.has_writer = !batch.finished.is_empty();
@@ -253,6 +280,12 @@ impl WriterGuard {
 /// Signs, stores and sends the results of one runner.
 fn finish(finished: Vec<FinishedRun>) {
     let Some(core) = finished.first().map(|run| run.reply.core.clone()) else { return };
+    if let Some((cache, reserve)) = core.outputs.get() {
+        cache.keep(
+            finished.iter().filter_map(|run| run.result.uncached_output()).collect(),
+            reserve,
+        );
+    }
     let unsigned = finished.iter().map(|run| run.result.unsigned_proof()).collect();
     let proofs = SliceProof::sign_all(unsigned, &core.signer.key());
     let mut replies = Vec::new();
@@ -357,10 +390,10 @@ mod tests {
 
     #[test]
     fn a_new_writer_starts_after_one_has_died() {
-        let writer = Arc::<ProofWriter>::default();
+        let writer = ProofWriter::start();
         writer.batch().has_writer = true;
         drop(WriterGuard { writer: writer.clone(), is_done: false });
-        assert!(!writer.batch().has_writer, "the next answer starts a thread again");
+        assert!(!writer.batch().has_writer, "the next answer wakes the thread again");
         writer.batch().has_writer = true;
         WriterGuard { writer: writer.clone(), is_done: false }.work();
         assert!(!writer.batch().has_writer);
