@@ -74,12 +74,16 @@ impl ResultFiles {
         let layout = self.layout(file);
         // A proof that must stay keeps its output.
         let digest = Digest::of(&proof);
-        let has_proof = self.new_files.digest_of_earlier(&layout.proof()) == Some(digest);
-        if !has_proof {
+        let exists = layout.proof().symlink_metadata().is_ok();
+        let has_proof = exists && self.new_files.digest_of_earlier(&layout.proof()) == Some(digest);
+        if exists && !has_proof {
             self.new_files.check_write(&layout.proof(), &proof)?;
         }
         let content = result.proof.job().input.blake3;
-        let _claim = self.origin(file).claim(&layout.proof(), &digest, content)?;
+        let files = [digest, result.proof.output().blake3];
+        let has_output = result.proof.output().bytes > 0;
+        let new = if has_proof { &[] } else { &files[..1 + usize::from(has_output)] };
+        let _claim = self.origin(file).with_files(new).claim(&layout.proof(), &digest, content)?;
         // The output is first, because it fails most often. The former proof then stays.
         self.write_output(&layout, result)?;
         match certificate {
@@ -87,7 +91,7 @@ impl ResultFiles {
             None => self.new_files.remove(&layout.certificate())?,
         }
         if !(has_proof && self.new_files.keep(&layout.proof(), &digest)) {
-            self.new_files.write(&layout.proof(), &proof)?;
+            self.new_files.put_after_look(&layout.proof(), NewContent::File(&proof), exists)?;
         }
         Ok(())
     }
@@ -101,8 +105,9 @@ impl ResultFiles {
         }
         // Viewers recognize an image by its extension, and other programs read `.output`.
         let named = layout.with_format(&result.proof, &self.workload_args);
+        let there = path.symlink_metadata();
         if named.is_none()
-            && path.is_dir() == is_tree(result)
+            && there.as_ref().is_ok_and(|there| there.is_dir() == is_tree(result))
             && self.new_files.keep(&path, &proved.blake3)
         {
             return Ok(());
@@ -113,7 +118,7 @@ impl ResultFiles {
         };
         let content =
             if is_tree(result) { NewContent::Tree(output) } else { NewContent::File(output) };
-        self.new_files.put(&path, content)?;
+        self.new_files.put_after_look(&path, content, there.is_ok())?;
         named.map_or(Ok(()), |named| self.new_files.link(&path, &named, output))
     }
 }

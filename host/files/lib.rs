@@ -27,6 +27,7 @@ pub mod tree;
 pub mod project;
 /// Options of a job.
 pub mod job_inputs;
+mod real_paths;
 /// Files that a command creates.
 mod used_files;
 mod origins;

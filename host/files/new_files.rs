@@ -21,6 +21,7 @@ use super::tree::{self, UNSET_S};
 use crate::made_files::MadeFiles;
 use crate::origins::{ResultOrigin, proof_at};
 use crate::output_directory::TEMPORARY;
+use crate::real_paths::RealPaths;
 use crate::used_files::UsedFiles;
 
 /// A regular file at the path of a new one.
@@ -39,6 +40,7 @@ struct ReplacedKind {
 pub struct NewFiles {
     used: RefCell<UsedFiles>,
     made: MadeFiles,
+    real: RealPaths,
     kind: Option<ReplacedKind>,
     /// Remedy if a file is in the way.
     remedy: &'static str,
@@ -74,14 +76,12 @@ impl NewFiles {
         read: impl IntoIterator<Item = &'a Path>,
         remedy: &'static str,
     ) -> Self {
-        let mut used = UsedFiles::default();
-        for path in read {
-            used.add(path);
-            used.add_directories_above(path);
-        }
+        let (mut used, real) = (UsedFiles::default(), RealPaths::default());
+        read.into_iter().for_each(|path| used.add_with_directories(path, &real));
         Self {
             used: RefCell::new(used),
             made,
+            real,
             kind: None,
             remedy,
             time_s: UNSET_S,
@@ -120,12 +120,12 @@ impl NewFiles {
 
     /// Returns whether the command reads the file at `path`, or has written it.
     pub fn uses(&self, path: &Path) -> bool {
-        self.used.borrow().has(path)
+        self.used.borrow().has(path, &self.real)
     }
 
     /// Returns the origin of a result of these files or directories.
     pub fn origin<'a>(&'a self, sources: impl IntoIterator<Item = &'a Path>) -> ResultOrigin<'a> {
-        ResultOrigin::new(&self.made, &self.mode_max, Vec::from_iter(sources))
+        ResultOrigin::new(&self.made, &self.real, &self.mode_max, Vec::from_iter(sources))
     }
 
     /// Writes a file, so that no reader sees a part of it.
@@ -135,21 +135,33 @@ impl NewFiles {
 
     /// Writes a file or a directory, so that no reader sees a part of it.
     pub fn put(&self, path: &Path, content: NewContent<'_>) -> anyhow::Result<()> {
-        match self.put_once(path, content) {
+        self.put_after_look(path, content, path.symlink_metadata().is_ok())
+    }
+
+    /// Does the same for a caller that has just looked whether something `exists` at the path.
+    pub fn put_after_look(
+        &self,
+        path: &Path,
+        content: NewContent<'_>,
+        exists: bool,
+    ) -> anyhow::Result<()> {
+        match self.put_once(path, content, exists) {
             // Another command has written the path since this one found it free.
             Err(error) if error.downcast_ref().is_some_and(is_occupied) => {
-                self.put_once(path, content)
+                self.put_once(path, content, true)
             }
             written => written,
         }
     }
 
-    fn put_once(&self, path: &Path, content: NewContent<'_>) -> anyhow::Result<()> {
+    fn put_once(&self, path: &Path, content: NewContent<'_>, exists: bool) -> anyhow::Result<()> {
         let context = || format!("cannot write `{}`", path.display());
         let bytes = match content {
             NewContent::File(bytes) | NewContent::Tree(bytes) => bytes,
         };
-        let former = match self.occupant(path, Some(content)).with_context(context)? {
+        let occupant =
+            if exists { self.occupant(path, Some(content)) } else { Ok(Occupant::Nothing) };
+        let former = match occupant.with_context(context)? {
             Occupant::SameClaim => return Ok(()),
             Occupant::Stream => {
                 let opened = OpenOptions::new().append(true).open(path);
@@ -163,7 +175,7 @@ impl NewFiles {
         let _ = self.made.add(&digest);
         let written = match content {
             NewContent::File(_) => {
-                write_file(path, bytes, former.as_ref(), self.mode_max.get()).map_err(Into::into)
+                self.write_file(path, bytes, former.as_ref()).map_err(Into::into)
             }
             NewContent::Tree(_) if former.is_none() => {
                 tree::unpack_new(bytes, path, self.mode_max.get())
@@ -173,8 +185,32 @@ impl NewFiles {
             NewContent::Tree(_) => tree::unpack(bytes, path, self.mode_max.get()),
         };
         written.with_context(context)?;
-        self.used.borrow_mut().add(path);
+        self.used.borrow_mut().add(path, &self.real);
         Ok(())
+    }
+
+    /// Writes a file in the place of `former`.
+    fn write_file(&self, path: &Path, bytes: &[u8], former: Option<&Metadata>) -> io::Result<()> {
+        let mode_max = self.mode_max.get();
+        let mut builder = temporary(mode_max);
+        // For a relative path, `tempfile` would ask for the working directory each time.
+        let real = self.real.directory_of(path);
+        let directory = real.as_ref().map_or(directory_of(path), |it| &it.path);
+        let mut file: NamedTempFile = builder.tempfile_in(directory)?;
+        file.write_all(bytes)?;
+        // A file cannot take the name of a directory. The old one is deleted at the end.
+        let mut _old: Option<TempDir> = None;
+        match former {
+            None => return private_file::persist_new(file, path),
+            Some(former) if former.is_dir() => {
+                let aside = builder.permissions(Permissions::from_mode(0o700));
+                let aside = aside.tempdir_in(directory_of(path))?;
+                fs::rename(path, aside.path().join("old"))?;
+                _old = Some(aside);
+            }
+            Some(_) => {}
+        }
+        replace(file, path, mode_max)
     }
 
     /// Returns the digest of a regular file or a directory that may be an earlier result.
@@ -196,7 +232,7 @@ impl NewFiles {
                 // If this fails, a later command does not replace the file.
                 let _ = self.made.add(digest);
             }
-            self.used.borrow_mut().add(path);
+            self.used.borrow_mut().add(path, &self.real);
         }
         is_kept
     }
@@ -245,7 +281,7 @@ impl NewFiles {
             _ => replace(file, path, self.mode_max.get()),
         }
         .with_context(context)?;
-        self.used.borrow_mut().add(path);
+        self.used.borrow_mut().add(path, &self.real);
         Ok(())
     }
 
@@ -285,9 +321,8 @@ impl NewFiles {
     /// Deletes what an earlier command has written, so that nobody takes it for a new result.
     pub fn remove(&self, path: &Path) -> anyhow::Result<()> {
         // No file has a name that is too long.
-        if path
-            .symlink_metadata()
-            .is_err_and(|error| error.kind() == io::ErrorKind::InvalidFilename)
+        if let Err(io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) =
+            path.symlink_metadata().map_err(|error| error.kind())
         {
             return Ok(());
         }
@@ -389,31 +424,6 @@ fn temporary(mode_max: u32) -> tempfile::Builder<'static, 'static> {
     let mut builder = tempfile::Builder::new();
     builder.prefix(TEMPORARY).permissions(Permissions::from_mode(0o666 & mode_max));
     builder
-}
-
-/// Writes a file in the place of `former`.
-fn write_file(
-    path: &Path,
-    bytes: &[u8],
-    former: Option<&Metadata>,
-    mode_max: u32,
-) -> io::Result<()> {
-    let mut builder = temporary(mode_max);
-    let mut file: NamedTempFile = builder.tempfile_in(directory_of(path))?;
-    file.write_all(bytes)?;
-    // A file cannot take the name of a directory. The old one is deleted at the end.
-    let mut _old: Option<TempDir> = None;
-    match former {
-        None => return private_file::persist_new(file, path),
-        Some(former) if former.is_dir() => {
-            let aside = builder.permissions(Permissions::from_mode(0o700));
-            let aside = aside.tempdir_in(directory_of(path))?;
-            fs::rename(path, aside.path().join("old"))?;
-            _old = Some(aside);
-        }
-        Some(_) => {}
-    }
-    replace(file, path, mode_max)
 }
 
 /// Moves a file to `path`, with the mode of the file there, which may be private.

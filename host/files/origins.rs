@@ -5,19 +5,19 @@
 //! the whole project, or its content. A result of unknown origin belongs to any input.
 
 use std::cell::Cell;
-use std::fs::File;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use compute_base::digest::Digest;
-use compute_base::private_file::{self, directory_of};
+use compute_base::private_file;
 use compute_base::storage::digest_of;
 use compute_proof::{JSON_BYTES_MAX, SliceProof};
 use rustix::fs::FsWord;
 
-use crate::made_files::MadeFiles;
+use crate::made_files::{LockedFile, MadeFiles};
 use crate::privacy::NarrowedMode;
+use crate::real_paths::{RealFile, RealPaths};
 
 /// The file systems of cards, sticks and discs: FAT, exFAT, ISO 9660 and UDF.
 const OF_MEDIA: [FsWord; 4] = [0x4d44, 0x2011_bab0, 0x9660, 0x1501_3346];
@@ -25,18 +25,21 @@ const FUSE: FsWord = 0x6573_5546;
 
 pub struct ResultOrigin<'a> {
     made: &'a MadeFiles,
+    real: &'a RealPaths,
     mode_max: &'a Cell<u32>,
     /// One path, or all those of a result that joins several.
     sources: Vec<&'a Path>,
     /// Distinguishes the results of one path.
     args: &'a [u8],
+    /// The digests of the files that follow a claim.
+    files: &'a [Digest],
 }
 
-/// While this exists, another command waits to claim the same result, and new files are
+/// While this exists, another command waits to claim a result in the same directory, and new files are
 /// [narrowed](ResultOrigin::narrow).
 #[must_use]
 pub struct ResultClaim<'a> {
-    _lock: Option<File>,
+    _lock: Option<LockedFile>,
     _mode: NarrowedMode<'a>,
 }
 
@@ -56,10 +59,11 @@ enum OriginFact {
 impl<'a> ResultOrigin<'a> {
     pub(crate) const fn new(
         made: &'a MadeFiles,
+        real: &'a RealPaths,
         mode_max: &'a Cell<u32>,
         sources: Vec<&'a Path>,
     ) -> Self {
-        Self { made, mode_max, sources, args: &[] }
+        Self { made, real, mode_max, sources, args: &[], files: &[] }
     }
 
     #[must_use]
@@ -67,9 +71,18 @@ impl<'a> ResultOrigin<'a> {
         Self { args, ..self }
     }
 
+    /// Names the files of the result, so that a claim records them in the same write.
+    #[must_use]
+    pub fn with_files(self, files: &'a [Digest]) -> Self {
+        Self { files, ..self }
+    }
+
     /// Closes new files to the group, or to others, if they cannot read an input.
     pub fn narrow(&self) -> NarrowedMode<'a> {
-        NarrowedMode::to_readers_of(&self.sources, self.mode_max)
+        NarrowedMode::to_readers_of(
+            self.sources.iter().filter_map(|it| it.metadata().ok()),
+            self.mode_max,
+        )
     }
 
     /// Fails if the file at `result` belongs to another input.
@@ -94,26 +107,30 @@ impl<'a> ResultOrigin<'a> {
         new: &Digest,
         content: Digest,
     ) -> anyhow::Result<ResultClaim<'a>> {
-        let name = result.file_name().unwrap_or_default().as_encoded_bytes();
+        let directory = self.real.directory_of(result).map(|it| it.id().map(u64::to_le_bytes));
         // Without the lists, no origin is known anyway.
-        let claim =
-            ResultClaim { _lock: self.made.lock(&Digest::of(name)).ok(), _mode: self.narrow() };
+        let _lock = self.made.lock(&Digest::of(directory.unwrap_or_default().as_flattened())).ok();
         let there = digest_of_file(result);
         if let Some(there) = there.filter(|there| there != new) {
             self.check_file(result, &there, || Some(content))?;
         }
         let mut facts = vec![OriginFact::Content(content)];
-        facts.extend(self.sources.iter().flat_map(|source| self.paths(source, result)));
+        let mut read = Vec::new();
+        for source in &self.sources {
+            let file = self.real.file(source);
+            facts.extend(self.paths(source, file.as_ref(), result));
+            read.extend(file.map(|it| it.metadata).or_else(|| source.metadata().ok()));
+        }
         if self.sources.len() > 1 {
             facts.push(OriginFact::Count(self.sources.len()));
         }
         facts.push(OriginFact::Known);
         // A repeated command must not fill the lists. To look for a new mark would read one.
         let is_recorded = |mark: &Digest| there == Some(*new) && self.made.contains(mark);
-        let mut marks = facts.iter().map(|fact| fact.mark(new)).filter(|mark| !is_recorded(mark));
+        let marks = facts.iter().map(|fact| fact.mark(new)).filter(|mark| !is_recorded(mark));
         // If this fails, the origin stays unknown.
-        let _ = marks.try_for_each(|mark| self.made.add(&mark));
-        Ok(claim)
+        let _ = self.made.add_all(marks.chain(self.files.iter().copied()).collect());
+        Ok(ResultClaim { _lock, _mode: NarrowedMode::to_readers_of(read, self.mode_max) })
     }
 
     fn check_file(
@@ -126,7 +143,9 @@ impl<'a> ResultOrigin<'a> {
         if !holds(OriginFact::Known) {
             return Ok(());
         }
-        let is_shared = |source: &&&Path| self.paths(source, result).into_iter().any(holds);
+        let is_shared = |source: &&&Path| {
+            self.paths(source, self.real.file(source).as_ref(), result).into_iter().any(holds)
+        };
         let shared = self.sources.iter().filter(is_shared).count();
         // A pattern of the shell may match fewer files than before, or more.
         if shared == self.sources.len() || holds(OriginFact::Count(shared)) {
@@ -149,16 +168,20 @@ impl<'a> ResultOrigin<'a> {
         )
     }
 
-    fn paths(&self, source: &Path, result: &Path) -> Vec<OriginFact> {
+    fn paths(&self, source: &Path, file: Option<&RealFile>, result: &Path) -> Vec<OriginFact> {
         let with_args = |path: &Path| [path.as_os_str().as_encoded_bytes(), self.args].join(&0);
-        let Ok(absolute) = source.canonicalize() else {
-            return vec![OriginFact::Path(with_args(source))];
-        };
-        if is_on_other_medium(&absolute, result) {
+        let Some(file) = file else { return vec![OriginFact::Path(with_args(source))] };
+        let directory = self.real.directory_of(result);
+        let is_beside =
+            directory.as_ref().is_some_and(|it| it.metadata.dev() == file.metadata.dev());
+        if !is_beside && is_on_other_medium(file, result) {
             return Vec::new();
         }
-        let mut facts = vec![OriginFact::Path(with_args(&absolute))];
-        facts.extend(path_from(result, source).map(|it| OriginFact::RelativePath(with_args(&it))));
+        let mut facts = vec![OriginFact::Path(with_args(&file.path))];
+        // A link stands for itself, because tools such as git-annex point it to each new version.
+        if let Some((from, to)) = directory.zip(self.real.entry(source)) {
+            facts.push(OriginFact::RelativePath(with_args(&path_from(&from.path, &to))));
+        }
         facts
     }
 }
@@ -179,9 +202,9 @@ impl OriginFact {
 
 /// Returns whether `source` is on a removable medium that the result is not on. Its path then says
 /// nothing, because the next card is mounted at the same place, and has the same names.
-fn is_on_other_medium(source: &Path, result: &Path) -> bool {
+fn is_on_other_medium(source: &RealFile, result: &Path) -> bool {
     let device = |path: &Path| path.metadata().map(|metadata| metadata.dev()).ok();
-    let (Some(of_source), Ok(result)) = (device(source), std::path::absolute(result)) else {
+    let (of_source, Ok(result)) = (source.metadata.dev(), std::path::absolute(result)) else {
         return false;
     };
     if result.ancestors().find_map(device) == Some(of_source) {
@@ -189,25 +212,19 @@ fn is_on_other_medium(source: &Path, result: &Path) -> bool {
     }
     // A driver in user space may stand in for any of those, and then has a block device.
     let has_block_device = rustix::fs::major(of_source) != 0;
-    rustix::fs::statfs(source)
+    rustix::fs::statfs(&source.path)
         .is_ok_and(|it| OF_MEDIA.contains(&it.f_type) || it.f_type == FUSE && has_block_device)
 }
 
-/// Returns the path of `source` from the directory of `result`. A link stands for itself, because
-/// tools such as git-annex point it to each new version of a file.
-fn path_from(result: &Path, source: &Path) -> Option<PathBuf> {
-    let from = directory_of(result).canonicalize().ok()?;
-    let to = match source.file_name() {
-        Some(name) => directory_of(source).canonicalize().ok()?.join(name),
-        None => source.canonicalize().ok()?,
-    };
-    let common = from.iter().zip(&to).take_while(|(one, other)| one == other).count();
+/// Returns the relative path between two absolute ones.
+fn path_from(from: &Path, to: &Path) -> PathBuf {
+    let common = from.iter().zip(to).take_while(|(one, other)| one == other).count();
     let up = from.iter().skip(common).map(|_| "..".as_ref());
-    Some(up.chain(to.iter().skip(common)).collect())
+    up.chain(to.iter().skip(common)).collect()
 }
 
 fn digest_of_file(path: &Path) -> Option<Digest> {
-    private_file::open_regular(path).and_then(|mut file| digest_of(&mut file)).ok()
+    digest_of(&mut path.is_file().then(|| private_file::open_regular(path))?.ok()?).ok()
 }
 
 pub fn proof_at(path: &Path) -> Option<SliceProof> {

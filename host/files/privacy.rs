@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 use std::collections::HashSet;
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
@@ -21,8 +22,11 @@ pub struct NarrowedMode<'a> {
 impl<'a> NarrowedMode<'a> {
     /// Removes the rights of the group and of others unless they can read each regular file, as
     /// `cp` and `gzip` do.
-    pub(crate) fn to_readers_of(sources: &[&Path], mode_max: &'a Cell<u32>) -> Self {
-        let files = sources.iter().filter_map(|it| it.metadata().ok()).filter(|it| it.is_file());
+    pub(crate) fn to_readers_of(
+        sources: impl IntoIterator<Item = Metadata>,
+        mode_max: &'a Cell<u32>,
+    ) -> Self {
+        let files = sources.into_iter().filter(Metadata::is_file);
         let read = files.fold(READ_BY_ALL, |read, file| read & file.mode());
         let allowed = 0o700 | read | read >> 1 | read >> 2;
         Self { mode_max, former: mode_max.replace(mode_max.get() & allowed) }

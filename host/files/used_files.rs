@@ -5,11 +5,12 @@
 //! and inode, and on such a drive also by its name, because it may have an inode for each spelling.
 
 use std::collections::{HashMap, HashSet};
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use crate::output_directory::{fold_case, is_case_sensitive};
+use crate::real_paths::RealPaths;
 use compute_base::private_file::directory_of;
 
 /// Files that a command has read or written.
@@ -20,41 +21,51 @@ pub struct UsedFiles {
     ids: HashMap<[u64; 2], PathBuf>,
     /// The directory of each, and its case-folded name.
     names: HashSet<([u64; 2], String)>,
+    /// The real paths of the directories in `ids`.
+    directories: HashSet<OsString>,
 }
 
 impl Default for UsedFiles {
     fn default() -> Self {
         let is_case_sensitive = |path: &Path| is_case_sensitive(path).unwrap_or(true);
-        Self { is_case_sensitive, ids: HashMap::new(), names: HashSet::new() }
+        Self {
+            is_case_sensitive,
+            ids: HashMap::new(),
+            names: HashSet::new(),
+            directories: HashSet::new(),
+        }
     }
 }
 
 impl UsedFiles {
-    pub fn add(&mut self, path: &Path) {
+    pub fn add(&mut self, path: &Path, real: &RealPaths) {
         self.ids.extend(id_of(path).map(|id| (id, path.to_owned())));
-        self.names.extend(Self::name_of(path));
+        self.names.extend(Self::name_of(path, real));
     }
 
-    /// Protects a file from the replacement of an output directory that contains it.
-    pub fn add_directories_above(&mut self, path: &Path) {
-        let Ok(path) = path.canonicalize() else { return };
-        for above in path.ancestors().skip(1) {
-            if id_of(above).is_some_and(|id| self.ids.insert(id, above.to_owned()).is_some()) {
+    /// Also protects the file from the replacement of an output directory that contains it.
+    pub fn add_with_directories(&mut self, path: &Path, real: &RealPaths) {
+        let Some(file) = real.file(path) else { return self.add(path, real) };
+        self.ids.insert(file.id(), path.to_owned());
+        self.names.extend(Self::name_of(path, real));
+        for above in file.path.ancestors().skip(1) {
+            if !self.directories.insert(above.into()) {
                 break;
             }
+            self.ids.extend(id_of(above).map(|id| (id, above.to_owned())));
         }
     }
 
-    pub fn has(&self, path: &Path) -> bool {
+    pub fn has(&self, path: &Path, real: &RealPaths) -> bool {
         let Some(id) = id_of(path) else { return false };
         self.ids.get(&id).is_some_and(|used| id_of(used) == Some(id))
-            || Self::name_of(path).is_some_and(|name| self.names.contains(&name))
+            || Self::name_of(path, real).is_some_and(|name| self.names.contains(&name))
                 && !(self.is_case_sensitive)(directory_of(path))
     }
 
-    fn name_of(path: &Path) -> Option<([u64; 2], String)> {
+    fn name_of(path: &Path, real: &RealPaths) -> Option<([u64; 2], String)> {
         let name = path.file_name().and_then(OsStr::to_str)?;
-        Some((id_of(directory_of(path))?, fold_case(name)))
+        Some((real.directory_of(path)?.id(), fold_case(name)))
     }
 }
 
@@ -81,15 +92,16 @@ mod tests {
         fs::hard_link(&photo, &linked).unwrap();
         symlink(top.path(), top.path().join("again")).unwrap();
         let mut used = UsedFiles::default();
-        used.add(&photo);
+        let real = RealPaths::default();
+        used.add(&photo, &real);
         for name in ["b.jpg", "again/A.JPG", "again/b.jpg"] {
-            assert!(used.has(&top.path().join(name)), "{name}");
+            assert!(used.has(&top.path().join(name), &real), "{name}");
         }
-        assert!(!used.has(&other) && !used.has(&top.path().join("a.jpg")));
+        assert!(!used.has(&other, &real) && !used.has(&top.path().join("a.jpg"), &real));
         // A drive of a camera, whose driver has an inode for each spelling.
         used.is_case_sensitive = |_| false;
-        assert!(used.has(&top.path().join("a.jpg")) && !used.has(&other));
+        assert!(used.has(&top.path().join("a.jpg"), &real) && !used.has(&other, &real));
         fs::rename(&other, &photo).unwrap();
-        assert!(!used.has(&linked), "the inode has left the path that was used");
+        assert!(!used.has(&linked, &real), "the inode has left the path that was used");
     }
 }

@@ -15,6 +15,7 @@ mod power;
 mod role;
 mod queue_killed;
 mod random;
+mod small_items;
 mod sweep;
 mod syncs;
 mod receiver_killed;

@@ -23,7 +23,7 @@
 //! | `state/revoked/`                | hashes of revoked tokens (`node::tokens`)       |
 //! | `state/required/`               | what must not be missing (`node::required`)     |
 //! | `state/backup.lock`             | locked while a backup pauses the node (`pause`) |
-//! | `state/made-files/`             | files written for the owner (`made_files`)      |
+//! | `state/made-files/`, `made`     | files written for the owner (`made_files`)      |
 //! | `state/write-backs/`            | the open transaction of `exec` (`write_back`)   |
 //! | `state/previews/`               | the last hour's previews of `exec` (`commands`) |
 //! | `state/films`                   | videos converted for the owner (`media`)        |
