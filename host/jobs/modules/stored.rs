@@ -74,6 +74,8 @@ pub struct StoredModules {
     /// `None` until first use, and after a failed write. Locked by each caller that changes the
     /// files.
     index: Mutex<Option<ModuleIndex>>,
+    /// The result of the last scan by [`StoredModules::name_of`], while there is no `index`.
+    scanned_for_names: Mutex<Option<ModuleIndex>>,
 }
 
 /// Amount of stored modules.
@@ -94,6 +96,7 @@ impl StoredModules {
             earlier: None,
             lock_file: None,
             index: Mutex::new(None),
+            scanned_for_names: Mutex::new(None),
         }
     }
 
@@ -339,18 +342,19 @@ impl StoredModules {
         })
     }
 
-    /// Returns the first name of a stored module, or the name of a built-in one.
+    /// Returns the first name of a stored module, or the name of a built-in one. A list asks for
+    /// each of its runs, so the files are read once: a later change by another process is not seen.
     pub fn name_of(&self, digest: &Digest) -> Result<Option<String>, StoredError> {
         if let Some(module) = self.workload_of(digest) {
             return Ok(Some(module.name.to_owned()));
         }
-        self.read_index(|index| {
-            let module = index.module(digest)?;
-            // A private name must not reach another adder of the same bytes.
-            let is_shown =
-                |name: &&ModuleName| name.token().is_none() || module.adders().len() == 1;
-            module.names.iter().find(is_shown).map(|name| name.bare().to_owned())
-        })
+        let (index, mut scanned) = (self.lock(), self.scanned_for_names.lock());
+        let index = match (&*index, &mut *scanned) {
+            (Some(index), _) => index,
+            (None, Some(scanned)) => scanned,
+            (None, none) => none.insert(self.scan()?),
+        };
+        Ok(index.module(digest).and_then(|module| Some(module.shown_name()?.to_owned())))
     }
 
     /// Reads the index. If there is none yet, builds a temporary one and changes no files, because
@@ -369,6 +373,7 @@ impl StoredModules {
         change: impl FnOnce(&mut ModuleIndex) -> Result<T, StoredError>,
     ) -> Result<T, StoredError> {
         let mut index = self.lock();
+        *self.scanned_for_names.lock() = None;
         let lock = self.lock_file.as_deref().map(file_lock::hold).transpose();
         let lock = lock.map_err(StoredError::at(&self.directory))?;
         let result = match &mut *index {

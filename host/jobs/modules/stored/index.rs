@@ -46,6 +46,12 @@ impl Module {
             |record| record.adders().map(|by| tenant_of(by)).collect(),
         )
     }
+
+    /// Returns the first name. A private name must not reach another adder of the same bytes.
+    pub fn shown_name(&self) -> Option<&str> {
+        let has_one_adder = self.adders().len() == 1;
+        self.names.iter().find(|name| has_one_adder || name.token().is_none()).map(ModuleName::bare)
+    }
 }
 
 impl ModuleIndex {

@@ -247,3 +247,19 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_names_of_runs_cost_one_scan_for_each_change() {
+    let parent = tempfile::tempdir().unwrap();
+    let (directory, away) = (parent.path().join("modules"), parent.path().join("away"));
+    let store = open(&directory, QUOTA).shared();
+    for newest in 0..4 {
+        add(&store, "owner", newest, Some(&format!("name-{newest}"))).unwrap();
+        assert_eq!(store.name_of(&digest(9)).unwrap(), None);
+        fs::rename(&directory, &away).unwrap();
+        for module in 0..=newest {
+            assert_eq!(store.name_of(&digest(module)).unwrap(), Some(format!("name-{module}")));
+        }
+        fs::rename(&away, &directory).unwrap();
+    }
+}
