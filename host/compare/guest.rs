@@ -129,13 +129,7 @@ pub fn run_jobs(verifier: &Verifier, jobs: &[EngineJob]) -> SeriesResults {
     let code_of = |job: &EngineJob| (job.engine, job.variation.varies_code());
     let mut answers = Vec::new();
     for jobs in jobs.chunk_by(|one, other| code_of(one) == code_of(other)) {
-        let series = verifier.run_series(jobs);
-        if series.len() < jobs.len() {
-            // A job that ends the process must not hide the results of the others.
-            answers.extend(jobs.iter().flat_map(|job| verifier.run(job)));
-        } else {
-            answers.extend(series);
-        }
+        answers.extend(verifier.run_series(jobs));
     }
     let mut durations_us = Vec::new();
     let mut results = Vec::new();

@@ -77,11 +77,7 @@ impl AnswerCheck {
             let engine = verifier.engine_for(&series[0].1.guest);
             let jobs = series.iter().map(|(_, check)| EngineJob { engine, ..check.job.clone() });
             let jobs: Vec<_> = jobs.collect();
-            let mut results = verifier.run_series(&jobs);
-            if results.len() < jobs.len() {
-                // A job that ends the process must not hide the verdicts of the others.
-                results = jobs.iter().flat_map(|job| verifier.run(job)).collect();
-            }
+            let results = verifier.run_series(&jobs);
             for ((index, _), (result, _)) in series.iter().zip(results) {
                 verdicts[*index] = verdict_of(Some(result));
             }

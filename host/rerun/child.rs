@@ -54,23 +54,34 @@ const CODE_REFUSED: &str = "code_refused";
 /// The result of a run, with the memory if it was requested.
 pub type JobAnswer = (EngineResult, Option<Vec<u8>>);
 
+/// The end of a child that has not given all results.
+pub struct BrokenSeries {
+    /// The results of the runs that had ended.
+    pub answers: Vec<JobAnswer>,
+    pub failure: EngineResult,
+}
+
+/// The result of each run of a series.
+pub type SeriesEnd = Result<Vec<JobAnswer>, BrokenSeries>;
+
 /// Runs `series` in a child process of `program`, which must be the same binary as this `node`.
-/// Returns the result of each run, with the memory if it was requested; and the code of the module,
-/// if it was requested and the child compiled it.
+/// If the series returns code, `on_compiled` gets it before the first run ends.
 pub fn run(
     program: &Path,
     series: &JobSeries,
     file: Option<&CodeFile>,
-) -> (Vec<JobAnswer>, Option<Vec<u8>>) {
-    let failed = |message| (vec![(EngineResult::engine_failed(message), None)], None);
+    on_compiled: impl FnOnce(Vec<u8>),
+) -> SeriesEnd {
+    let failed =
+        |answers, why| Err(BrokenSeries { answers, failure: EngineResult::engine_failed(why) });
     let engine = series.jobs[0].engine;
     let child = match worker::start_with_socket(program, &[COMMAND]) {
         Ok(child) => child,
         Err(error) => {
-            return failed(format!("cannot start a process for {engine}, {error}"));
+            return failed(Vec::new(), format!("cannot start a process for {engine}, {error}"));
         }
     };
-    let (mut answers, mut code) = (Vec::new(), None);
+    let mut answers = Vec::new();
     let mapped = series.mapped_files();
     let write_job = |input: ChildStdin| {
         let socket = UnixStream::from(OwnedFd::from(input));
@@ -83,28 +94,32 @@ pub fn run(
             // The child's answer is more useful than the error of writing to it. If the answer is
             // invalid, its pipe is closed. So a child that keeps answering without reading its
             // job ends, and the writer thread ends too.
-            let read = read_answers(output, series, &mut answers, &mut code);
+            let read = read_answers(output, series, &mut answers, on_compiled);
             read.and(writer.join().unwrap_or(Ok(())))
         })
     };
     let supervised = worker::supervise(child, IDLE_MAX, exchange);
     if let Err(changed) = mapped.check() {
-        return (vec![(EngineResult::of_error(&changed), None)], None);
+        return Err(BrokenSeries {
+            answers: Vec::new(),
+            failure: EngineResult::of_error(&changed),
+        });
     }
     match supervised {
-        Ok((Ok(()), _)) => (answers, code),
+        Ok((Ok(()), _)) => Ok(answers),
         Ok((Err(_), ProcessExit { has_hung: true, .. })) => {
-            failed(format!("{engine} has done nothing for {} s", IDLE_MAX.as_secs()))
+            failed(answers, format!("{engine} has done nothing for {} s", IDLE_MAX.as_secs()))
         }
         Ok((Err(error), ProcessExit { status, stderr, .. })) => {
-            failed(format!("{engine} broke off: {error} ({status}){stderr}"))
+            failed(answers, format!("{engine} broke off: {error} ({status}){stderr}"))
         }
-        Err(error) => failed(format!("cannot watch {engine}: {error}")),
+        Err(error) => failed(answers, format!("cannot watch {engine}: {error}")),
     }
 }
 
 /// Returns whether the child could not load its file of code.
-pub fn has_refused_code(answers: &[JobAnswer]) -> bool {
+pub fn has_refused_code(end: &SeriesEnd) -> bool {
+    let (Ok(answers) | Err(BrokenSeries { answers, .. })) = end;
     let mut results = answers.iter().map(|(result, _)| result);
     results.any(|it| matches!(it, EngineResult::Failed { code, .. } if code == CODE_REFUSED))
 }
@@ -113,15 +128,17 @@ fn read_answers(
     output: ChildStdout,
     series: &JobSeries,
     answers: &mut Vec<JobAnswer>,
-    code: &mut Option<Vec<u8>>,
+    on_compiled: impl FnOnce(Vec<u8>),
 ) -> io::Result<()> {
     let mut output = BufReader::new(output);
     Hello::read(&mut output, &profile().digest()).map_err(|error| match error {
         HelloError::Pipe(error) => error,
         error @ HelloError::OtherBuild => io::Error::other(error),
     })?;
-    if series.returns_code() {
-        *code = read_code(&mut output)?;
+    if series.returns_code()
+        && let Some(code) = read_code(&mut output)?
+    {
+        on_compiled(code);
     }
     for _ in series.jobs.iter().flat_map(|job| 0..job.runs) {
         answers.push(EngineResult::read(&mut output)?);

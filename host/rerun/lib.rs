@@ -46,7 +46,7 @@ pub use self::module::GuestModule;
 pub use self::observation::{ChangedFile, Detail, RunObservation};
 pub use self::place::source_lines;
 pub use self::profile::{FunctionGas, Profile, ProfileEntry, profile};
-pub use self::recheck::{other_job, recheck, rerun};
+pub use self::recheck::{RerunResult, other_job, recheck, rerun_series};
 pub use self::result::verify_result;
 pub use self::series::JobSeries;
 pub use self::varied_code::PlainModule;

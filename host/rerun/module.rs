@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use super::varied_code::VARIED_CODE_DOMAIN;
@@ -21,6 +21,8 @@ pub struct GuestModule {
     pub(super) metering: Option<Metering>,
     /// Code that has been opened, so that many jobs check its MAC once.
     pub(super) code: Mutex<HashMap<EngineKind, Arc<OpenCode>>>,
+    /// For each engine, locked while a child compiles code that the cache will get.
+    compiling: [Mutex<()>; EngineKind::ALL.len()],
     varied: OnceLock<Box<Self>>,
     is_component: OnceLock<bool>,
 }
@@ -54,7 +56,13 @@ impl GuestModule {
 
     fn of(digest: Digest, wasm: Vec<u8>, metering: Option<Metering>) -> Self {
         let (varied, is_component) = (OnceLock::new(), OnceLock::new());
-        Self { digest, wasm, metering, code: Mutex::default(), varied, is_component }
+        let (code, compiling) = Default::default();
+        Self { digest, wasm, metering, code, compiling, varied, is_component }
+    }
+
+    /// Waits until no other thread compiles this module for `engine`.
+    pub(super) fn turn_to_compile(&self, engine: EngineKind) -> MutexGuard<'_, ()> {
+        self.compiling[engine as usize].lock()
     }
 
     /// Returns the module of the runs that vary code. Its child meters it, and its code has a name

@@ -14,6 +14,9 @@ use crate::proof::{Blob, FoundResult, Job, JobLimits, SliceProof, world_of};
 use crate::sandbox::meter::QUANTUM;
 use crate::sandbox::{Claimed, ClaimedAmount, EngineKind};
 
+/// The last engine's run if all agree with a proof; `None` without an engine.
+pub type RerunResult = Result<Option<Box<EngineRun>>, Verdict>;
+
 /// Runs the job of `proof` again on each of `engines`, until one has a different result. The digest
 /// of the slice is computed where the slice is run.
 pub fn recheck(
@@ -23,58 +26,78 @@ pub fn recheck(
     inputs: &JobInputs,
     engines: &[EngineKind],
 ) -> Verdict {
-    match rerun(verifier, proof, guest, inputs, engines) {
+    match rerun_series(verifier, guest, &[(proof, inputs)], engines).remove(0) {
         Ok(Some(_)) => Verdict::Agree,
         Ok(None) => Verdict::Unverifiable("no engine is named".to_owned()),
         Err(verdict) => verdict,
     }
 }
 
-/// Does the same, and returns the last engine's run if all agree.
-pub fn rerun(
+/// Does the same for proofs of one guest, in one process for each engine. Returns the result of
+/// each proof.
+pub fn rerun_series(
     verifier: &Verifier,
-    proof: &SliceProof,
     guest: &NamedGuest,
-    inputs: &JobInputs,
+    proofs: &[(&SliceProof, &JobInputs)],
     engines: &[EngineKind],
-) -> Result<Option<Box<EngineRun>>, Verdict> {
-    if let Some(why) = other_job(proof, guest.digest, inputs) {
-        return Err(Verdict::NotComparable(why));
-    }
-    let inputs = in_its_world(proof, inputs).map_err(Verdict::NotComparable)?;
-    let mut last = None;
-    let (named, output) = (proof.job().input, proof.output());
-    let claimed = Claimed { gas: proof.claim().gas(), output_bytes: output.bytes };
-    for engine in engines {
-        let random_key = Some(proof.job().digest());
-        let job = EngineJob { random_key, ..EngineJob::new(*engine, &guest.module, &inputs, 1) };
-        let what = match verifier.run(&checked(named, claimed, job)).pop() {
-            Some((EngineResult::Found(found), _)) => differs(proof, last.insert(found)),
-            Some((EngineResult::Beyond(ClaimedAmount::Gas), _)) => Some(format!(
-                "more than {} gas (claimed: {})",
-                claimed.gas.saturating_add(QUANTUM - 1),
-                claimed.gas
-            )),
-            Some((EngineResult::Beyond(ClaimedAmount::Output), _)) => Some(format!(
-                "an output of more than {} bytes (claimed: {})",
-                output.bytes, output.bytes
-            )),
-            Some((EngineResult::OtherSlice(has), _)) => {
-                return Err(Verdict::NotComparable(format!(
-                    "the proof is of the slice {} ({} bytes), and this is {} ({} bytes)",
-                    named.blake3, named.bytes, has.blake3, has.bytes
-                )));
-            }
-            Some((EngineResult::Failed { message, .. }, _)) => {
-                return Err(Verdict::Unverifiable(format!("{engine}: {message}")));
-            }
-            None => return Err(Verdict::Unverifiable(format!("{engine} did not respond"))),
-        };
-        if let Some(what) = what {
-            return Err(Verdict::Disagree(format!("{engine} gives {what}")));
+) -> Vec<RerunResult> {
+    let mut results = vec![Ok(None); proofs.len()];
+    let mut agreeing = Vec::new();
+    for (index, (proof, inputs)) in proofs.iter().enumerate() {
+        match other_job(proof, guest.digest, inputs)
+            .map_or_else(|| in_its_world(proof, inputs), Err)
+        {
+            Ok(inputs) => agreeing.push((index, *proof, inputs)),
+            Err(why) => results[index] = Err(Verdict::NotComparable(why)),
         }
     }
-    Ok(last)
+    for engine in engines {
+        let mut jobs = Vec::new();
+        for (_, proof, inputs) in &agreeing {
+            let claimed = Claimed { gas: proof.claim().gas(), output_bytes: proof.output().bytes };
+            let random_key = Some(proof.job().digest());
+            let job = EngineJob { random_key, ..EngineJob::new(*engine, &guest.module, inputs, 1) };
+            jobs.push(checked(proof.job().input, claimed, job));
+        }
+        let mut answers = verifier.run_series(&jobs).into_iter().map(|(answer, _)| answer);
+        agreeing.retain(|(index, proof, _)| {
+            results[*index] = confirming_run(proof, *engine, answers.next()).map(Some);
+            results[*index].is_ok()
+        });
+    }
+    results
+}
+
+/// Returns the run in an engine's answer if it confirms the proof.
+fn confirming_run(
+    proof: &SliceProof,
+    engine: EngineKind,
+    answer: Option<EngineResult>,
+) -> Result<Box<EngineRun>, Verdict> {
+    let (named, gas, bytes) = (proof.job().input, proof.claim().gas(), proof.output().bytes);
+    let what = match answer {
+        Some(EngineResult::Found(found)) => match differs(proof, &found) {
+            Some(what) => what,
+            None => return Ok(found),
+        },
+        Some(EngineResult::Beyond(ClaimedAmount::Gas)) => {
+            format!("more than {} gas (claimed: {gas})", gas.saturating_add(QUANTUM - 1))
+        }
+        Some(EngineResult::Beyond(ClaimedAmount::Output)) => {
+            format!("an output of more than {bytes} bytes (claimed: {bytes})")
+        }
+        Some(EngineResult::OtherSlice(has)) => {
+            return Err(Verdict::NotComparable(format!(
+                "the proof is of the slice {} ({} bytes), and this is {} ({} bytes)",
+                named.blake3, named.bytes, has.blake3, has.bytes
+            )));
+        }
+        Some(EngineResult::Failed { message, .. }) => {
+            return Err(Verdict::Unverifiable(format!("{engine}: {message}")));
+        }
+        None => return Err(Verdict::Unverifiable(format!("{engine} did not respond"))),
+    };
+    Err(Verdict::Disagree(format!("{engine} gives {what}")))
 }
 
 /// Returns the job for a run that is compared with a claim. It takes no checkpoints, because a

@@ -183,6 +183,7 @@ impl<'a> JobSeries<'a> {
     }
 
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
+        let to = &mut FlushedOnce(to);
         let copied = self.assets(|asset| !is_mapped(asset));
         let header = SeriesHeader {
             engine: self.jobs[0].engine.name().to_owned(),
@@ -196,7 +197,8 @@ impl<'a> JobSeries<'a> {
         for asset in &copied {
             frame::write(to, BLOB, asset.bytes())?;
         }
-        self.jobs.iter().try_for_each(|job| job.write(to))
+        self.jobs.iter().try_for_each(|job| job.write(to))?;
+        to.finish()
     }
 
     /// Reads a series, whose mapped assets are `mapped`.
@@ -218,6 +220,7 @@ impl<'a> JobSeries<'a> {
 
 impl EngineResult {
     pub fn write(mut self, memory: Option<&[u8]>, to: &mut impl Write) -> io::Result<()> {
+        let to = &mut FlushedOnce(to);
         if let Self::Found(found) = &mut self {
             found.has_memory = memory.is_some();
         }
@@ -229,7 +232,8 @@ impl EngineResult {
                 frame::write(to, BLOB, bytes)?;
             }
         }
-        memory.map_or(Ok(()), |memory| frame::write(to, BLOB, memory))
+        memory.map_or(Ok(()), |memory| frame::write(to, BLOB, memory))?;
+        to.finish()
     }
 
     /// Reads a result, and the memory if it was requested.
@@ -246,6 +250,25 @@ impl EngineResult {
         let has_memory = matches!(&answer, Self::Found(found) if found.has_memory);
         let memory = has_memory.then(|| read_blob(from)).transpose()?;
         Ok((answer, memory))
+    }
+}
+
+/// Ignores the flush after each frame, so that a message of small frames takes one system call.
+struct FlushedOnce<W>(W);
+
+impl<W: Write> FlushedOnce<W> {
+    fn finish(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+impl<W: Write> Write for FlushedOnce<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::caches::{CodeAccess, CodeCaches, LONG_BYTES_MIN};
-use super::child::{self, JobAnswer};
+use super::child::{self, BrokenSeries, JobAnswer, SeriesEnd};
 use super::guest::NamedGuest;
 use super::messages::{EngineJob, EngineResult};
 use super::series::{CodeSource, JobSeries};
@@ -49,46 +49,74 @@ impl Verifier {
         self.caches.best_engine(&guest.module).unwrap_or(to_compile)
     }
 
-    /// Returns the result of each run, with the memory if it was requested.
+    /// Returns the result of each run, with the memory if it was requested. If the process fails,
+    /// there is only one result.
     pub fn run(&self, job: &EngineJob) -> Vec<JobAnswer> {
-        self.run_series(std::slice::from_ref(job))
+        let end = self.run_in_one_process(std::slice::from_ref(job));
+        end.unwrap_or_else(|broken| vec![(broken.failure, None)])
     }
 
-    /// Runs jobs of one module and engine in one process. Either all vary code, or none does. If
-    /// the process fails, there is only one result.
+    /// Runs jobs of one module and engine in one process, and returns the result of each. Each job
+    /// has one run, and either all vary code, or none does.
+    ///
+    /// If the process fails, the running job runs again alone, because another job may be the
+    /// cause. A new process runs the remaining jobs.
     pub fn run_series(&self, jobs: &[EngineJob]) -> Vec<JobAnswer> {
-        let Some(EngineJob { module, engine, .. }) = jobs.first() else { return Vec::new() };
-        let module = if jobs[0].variation.varies_code() { module.varied() } else { &**module };
+        let mut answers = Vec::new();
+        while let Some(left @ [_, _, ..]) = jobs.get(answers.len()..) {
+            match self.run_in_one_process(left) {
+                Ok(all) => answers.extend(all),
+                Err(broken) => {
+                    answers.extend(broken.answers);
+                    answers.extend(jobs.get(answers.len()).into_iter().flat_map(|it| self.run(it)));
+                }
+            }
+        }
+        answers.extend(jobs.get(answers.len()).into_iter().flat_map(|last| self.run(last)));
+        answers
+    }
+
+    fn run_in_one_process(&self, jobs: &[EngineJob]) -> SeriesEnd {
+        let EngineJob { module, engine, variation, .. } = &jobs[0];
+        let module = if variation.varies_code() { module.varied() } else { &**module };
         let series = |source, wasm| self.series(jobs, source, wasm);
+        // Of several threads that find no code, one compiles, and the others then find its code.
+        let mut turn = Some(module.turn_to_compile(*engine));
         // Another process may replace a mapped file, and its file system may forbid execution.
         for access in [CodeAccess::InPlace, CodeAccess::Copied] {
             let Some(code) = self.caches.find(module, *engine, access) else { break };
+            turn = None;
             let series = series(CodeSource::File(code.purpose), [].into());
-            let (answers, _) = child::run(&self.program, &series, Some(&code.file));
-            if code.file.check().is_ok() && !child::has_refused_code(&answers) {
-                return answers;
+            let end = child::run(&self.program, &series, Some(&code.file), drop);
+            if code.file.check().is_ok() && !child::has_refused_code(&end) {
+                return end;
             }
             module.code.lock().remove(engine);
         }
-        let metered = match module.metered() {
-            Ok(metered) => metered,
-            Err(error) => return vec![(EngineResult::engine_failed(error.to_string()), None)],
+        let metered = module.metered().map_err(|error| BrokenSeries {
+            answers: Vec::new(),
+            failure: EngineResult::engine_failed(error.to_string()),
+        })?;
+        let Some((cache, name)) = self.caches.own_entry(module, *engine) else {
+            drop(turn);
+            let series = series(CodeSource::Module { returns_code: false }, metered);
+            return child::run(&self.program, &series, None, drop);
         };
-        let entry = self.caches.own_entry(module, *engine);
-        let source = CodeSource::Module { returns_code: entry.is_some() };
-        let (answers, compiled) = child::run(&self.program, &series(source, metered), None);
-        if let Some(((cache, name), compiled)) = entry.zip(compiled) {
-            cache.store(&name, &compiled, &Tenant::OWNER);
-        }
-        answers
+        let series = series(CodeSource::Module { returns_code: true }, metered);
+        child::run(&self.program, &series, None, |code| {
+            cache.store(&name, &code, &Tenant::OWNER);
+            drop(turn);
+        })
     }
 
     /// Runs a job on code that records its stack. No cache has such code.
     pub(super) fn run_for_backtrace(&self, job: &EngineJob) -> Option<EngineResult> {
         let wasm = job.module.wasm[..].into();
         let series = self.series(std::slice::from_ref(job), CodeSource::Unmetered, wasm);
-        let (mut answers, _) = child::run(&self.program, &series, None);
-        answers.pop().map(|(result, _)| result)
+        match child::run(&self.program, &series, None, drop) {
+            Ok(mut answers) => answers.pop().map(|(result, _)| result),
+            Err(broken) => Some(broken.failure),
+        }
     }
 
     fn series<'a>(

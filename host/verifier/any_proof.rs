@@ -9,7 +9,8 @@ use compute_base::key::PublicKey;
 use compute_base::{private_file, text};
 use compute_media::VideoProof;
 use compute_proof::{
-    Agreement, CERTIFICATE_BYTES_MAX, Certificate, DecodeError, JSON_BYTES_MAX, SliceProof,
+    Agreement, CERTIFICATE_BYTES_MAX, Certificate, CheckedSignatures, DecodeError, JSON_BYTES_MAX,
+    SliceProof,
 };
 use compute_split::SplitProof;
 
@@ -34,7 +35,7 @@ pub struct NotValid {
 impl AnyProof {
     /// Reads a proof, and checks its signatures and the links that need no other file.
     pub fn read(file: &Path) -> io::Result<Result<Self, NotValid>> {
-        let linked = Self::decode(file)?.and_then(|proof| {
+        let linked = Self::decode(file, &mut CheckedSignatures::default())?.and_then(|proof| {
             match &proof {
                 Self::Job(_) => {}
                 Self::Video(video) => drop(video.checked_plan()?),
@@ -50,17 +51,23 @@ impl AnyProof {
 
     /// Reads a proof, and checks only its signatures.
     pub fn read_signed(file: &Path) -> anyhow::Result<Self> {
-        let proof = Self::decode(file).unwrap_or_else(|error| Err(error.into()));
+        Self::read_among(file, &mut CheckedSignatures::default())
+    }
+
+    /// Does the same for one of many proofs, which may share their signatures.
+    pub(crate) fn read_among(file: &Path, checked: &mut CheckedSignatures) -> anyhow::Result<Self> {
+        let proof = Self::decode(file, checked).unwrap_or_else(|error| Err(error.into()));
         proof.with_context(|| format!("cannot read proof `{}`", file.display()))
     }
 
-    fn decode(file: &Path) -> io::Result<anyhow::Result<Self>> {
-        Ok(if VideoProof::is_at(file) {
-            VideoProof::read(file).map(|video| Self::Video(video.into()))
-        } else if SplitProof::CONTAINER.is_at(file) {
-            SplitProof::read(file).map(|split| Self::Split(split.into()))
-        } else {
-            ProofFile::read(file)?.map(Self::Job).map_err(Into::into)
+    fn decode(file: &Path, checked: &mut CheckedSignatures) -> io::Result<anyhow::Result<Self>> {
+        Ok(match ProofFile::read_among(file, checked) {
+            Ok(Ok(job)) => Ok(Self::Job(job)),
+            _ if VideoProof::is_at(file) => VideoProof::read(file).map(|it| Self::Video(it.into())),
+            _ if SplitProof::CONTAINER.is_at(file) => {
+                SplitProof::read(file).map(|split| Self::Split(split.into()))
+            }
+            failed => failed?.map(Self::Job).map_err(Into::into),
         })
     }
 
@@ -100,9 +107,19 @@ impl AnyProof {
 
 impl ProofFile {
     pub fn read(file: &Path) -> io::Result<Result<Self, DecodeError>> {
+        Self::read_among(file, &mut CheckedSignatures::default())
+    }
+
+    fn read_among(
+        file: &Path,
+        checked: &mut CheckedSignatures,
+    ) -> io::Result<Result<Self, DecodeError>> {
         let bytes_max = JSON_BYTES_MAX.max(CERTIFICATE_BYTES_MAX) as u64;
         let bytes = private_file::read_shared(file, bytes_max)?;
-        // A proof is binary, or JSON.
+        if let Ok(proof) = SliceProof::from_bytes_among(&bytes, checked) {
+            return Ok(Ok(Self::Proof(Box::new(proof))));
+        }
+        // A proof may also be JSON.
         let bytes = text::decoded(&bytes).map_or(bytes, String::into_bytes);
         Ok(if Agreement::is_begun_by(&bytes) {
             Certificate::from_bytes(&bytes).map(Self::Certificate)

@@ -1,17 +1,21 @@
 //! The one check of all kinds of proofs.
 
 use std::collections::HashSet;
+use std::convert::Infallible;
 use std::path::Path;
 
 use anyhow::Context as _;
+use parking_lot::Mutex;
 
 use crate::evidence::{ClaimedJob, Evidence, HeldSlice, StepKind};
 use crate::files::blob_at;
 use crate::output_check::OutputCheck;
 use crate::outputs::FoundOutputs;
+use crate::parallel::try_in_parallel;
+use crate::queue::{ProofReruns, QueuedProof, rerun_all};
 use crate::report::PartRole::{Input, Output, Program, Run};
 use crate::report::{CheckedPart, PartStatus, VerifyReport, fault};
-use crate::rerun::{Rerunner, try_in_parallel};
+use crate::rerun::Rerunner;
 use crate::signers::Signers;
 use compute_base::node_files::NodeFiles;
 use compute_files::tree::HashWriter;
@@ -26,20 +30,60 @@ pub enum CheckDepth<'a> {
 }
 
 pub fn check(evidence: &Evidence, signers: &Signers, depth: CheckDepth) -> VerifyReport {
+    let mut report = check_before_reruns(evidence, signers, &depth, &Mutex::default());
+    let mut reruns = ProofReruns::default();
+    if let CheckDepth::Rerun(rerunner) = depth
+        && report.objection().is_none()
+    {
+        let Ok(()) = rerun_all::<_, Infallible>(rerunner, [evidence], |_, ended| {
+            reruns = ended;
+            Ok(())
+        });
+    }
+    check_after_reruns(evidence, depth, reruns, &mut report);
+    report
+}
+
+impl QueuedProof for &Evidence {
+    fn evidence(&self) -> Option<&Evidence> {
+        Some(self)
+    }
+
+    fn needs_rerun(&self) -> bool {
+        true
+    }
+}
+
+/// The first half of [`check`]. Jobs run again only if its report has no objection.
+pub fn check_before_reruns(
+    evidence: &Evidence,
+    signers: &Signers,
+    depth: &CheckDepth,
+    node_files: &Mutex<NodeFiles>,
+) -> VerifyReport {
     let mut report = VerifyReport::default();
     if !evidence.signers.is_empty() {
         report.parts.push(signers.check(&evidence.signers));
     }
     report.parts.extend(evidence.links.iter().cloned());
-    report.parts.extend(check_inputs(evidence));
-    if let CheckDepth::Rerun(rerunner) = &depth {
+    report.parts.extend(check_inputs(evidence, node_files));
+    if let CheckDepth::Rerun(rerunner) = depth {
         report.parts.extend(check_program(evidence, rerunner));
     }
+    report
+}
 
+/// The second half of [`check`].
+pub fn check_after_reruns(
+    evidence: &Evidence,
+    depth: CheckDepth,
+    reruns: ProofReruns,
+    report: &mut VerifyReport,
+) {
     let mut tree = None;
     match &depth {
-        CheckDepth::Rerun(rerunner) if report.objection().is_none() => {
-            tree = rerunner.run(evidence, &mut report);
+        CheckDepth::Rerun(_) if report.objection().is_none() => {
+            tree = reruns.add_to(evidence, report);
         }
         CheckDepth::Scored(_, verdict) => report.parts.extend([
             CheckedPart::of(Run, verdict.clone(), "the model generates this completion"),
@@ -55,7 +99,7 @@ pub fn check(evidence: &Evidence, signers: &Signers, depth: CheckDepth) -> Verif
         files.outputs.dedup();
     }
     if let Some(found) = FoundOutputs::of(evidence, &files, tree) {
-        report.parts.extend(OutputCheck::run(&found, &report));
+        report.parts.extend(OutputCheck::run(&found, report));
     }
     if !is_true && !matches!(depth, CheckDepth::Files) {
         let outputs = report.parts.iter_mut().filter(|part| part.role == Output);
@@ -74,11 +118,10 @@ pub fn check(evidence: &Evidence, signers: &Signers, depth: CheckDepth) -> Verif
         let why = format!("`{}` was not compared", file.display());
         report.parts.push(CheckedPart::new(Output, PartStatus::Unverifiable, why));
     }
-    report
 }
 
 /// Compares the slice of each job with its proof, also of those that will not run again.
-fn check_inputs(evidence: &Evidence) -> Vec<CheckedPart> {
+fn check_inputs(evidence: &Evidence, node_files: &Mutex<NodeFiles>) -> Vec<CheckedPart> {
     let inputs = &evidence.files.inputs;
     match evidence.jobs.first().map(|job| &job.slice) {
         Some(Some(_)) => {}
@@ -90,7 +133,8 @@ fn check_inputs(evidence: &Evidence) -> Vec<CheckedPart> {
         // The links have the reason.
         _ => return Vec::new(),
     }
-    let compare = |job: &ClaimedJob| compare_slice(job).map_err(|verdict| job.name_in(verdict));
+    let compare =
+        |job: &ClaimedJob| compare_slice(job, node_files).map_err(|verdict| job.name_in(verdict));
     let confirmed = |file: &_| CheckedPart::of_file(Input, file, Verdict::Agree);
     match try_in_parallel(&evidence.jobs, compare) {
         Err(verdict) => vec![CheckedPart::of(Input, verdict, "")],
@@ -101,7 +145,7 @@ fn check_inputs(evidence: &Evidence) -> Vec<CheckedPart> {
     }
 }
 
-fn compare_slice(job: &ClaimedJob) -> Result<(), Verdict> {
+fn compare_slice(job: &ClaimedJob, node_files: &Mutex<NodeFiles>) -> Result<(), Verdict> {
     let named = job.proof.job().input;
     match &job.slice {
         None => Ok(()),
@@ -112,7 +156,7 @@ fn compare_slice(job: &ClaimedJob) -> Result<(), Verdict> {
         }
         Some(HeldSlice::File(path)) => {
             let name = path.display();
-            let allowed = NodeFiles::default().check_path(path);
+            let allowed = node_files.lock().check_path(path);
             allowed.with_context(|| format!("cannot open slice `{name}`")).map_err(fault)?;
             Err(Verdict::NotComparable(match blob_at(path).map_err(fault)? {
                 found if found == named => return Ok(()),

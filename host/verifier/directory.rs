@@ -1,31 +1,45 @@
 //! `ProofDirectory`: many proofs, whose inputs are somewhere below another directory.
 
+use std::cell::RefCell;
 use std::collections::{HashMap, HashSet};
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use parking_lot::Mutex;
 
 use crate::any_proof::AnyProof;
-use crate::check::{CheckDepth, check};
+use crate::check::{CheckDepth, check_after_reruns, check_before_reruns};
 use crate::evidence::{Evidence, HeldFiles};
 use crate::files::{FileIndex, candidates, has_extension, stem_of};
 use crate::job_parts::JobParts;
 use crate::kinds::{is_response, proof_of_response, request_body_of};
 use crate::outputs::{is_tree, may_be_input};
+use crate::queue::{QueuedProof, rerun_all};
 use crate::report::{CheckedPart, PartStatus, VerifyReport};
 use crate::rerun::Rerunner;
 use crate::signers::Signers;
 use compute_agents::Journal;
+use compute_base::node_files::NodeFiles;
 use compute_files::inputs::{
     InputFile, InputFilter, WantedFiles, is_hidden, path_ends, sources_of,
 };
 use compute_layout::Verdict;
+use compute_proof::CheckedSignatures;
 
 /// Most completions that one process checks, with one prefix cache.
 const ANSWERS_MAX: usize = 64;
 
 pub type CheckedProof = anyhow::Result<(Evidence, VerifyReport)>;
+
+/// A proof between the two halves of its check.
+struct BegunCheck {
+    path: PathBuf,
+    is_chosen: bool,
+    /// The file of its completion, and the verdict on that.
+    score: Option<(PathBuf, Verdict)>,
+    checked: CheckedProof,
+}
 
 #[derive(Default)]
 pub struct ProofDirectory {
@@ -46,6 +60,9 @@ pub struct ProofDirectory {
     index: FileIndex,
     /// The inputs by each end of their paths, such as `a.csv` and `jan/a.csv`.
     by_path_end: HashMap<PathBuf, PathBuf>,
+    /// Reads the table of mounts once for all proofs.
+    node_files: Mutex<NodeFiles>,
+    signatures: CheckedSignatures,
 }
 
 impl ProofDirectory {
@@ -169,11 +186,12 @@ impl ProofDirectory {
         }
         let filter = self.filter.clone();
         let mut files = HeldFiles { proof: path.to_owned(), filter, ..HeldFiles::default() };
-        if path.is_dir() || is_response(path) {
+        let proof = AnyProof::read_among(path, &mut self.signatures);
+        if proof.is_err() && (path.is_dir() || is_response(path)) {
             files.inputs.extend(request_body_of(path, &self.index));
             return Evidence::read(files, parts);
         }
-        let (proof, stem) = (AnyProof::read_signed(path)?, stem_of(path));
+        let (proof, stem) = (proof?, stem_of(path));
         let input = proof.proofs()[0].job().input;
         let namesake = path_ends(&stem).find_map(|end| self.by_path_end.get(&end));
         if let AnyProof::Split(split) = &proof {
@@ -226,38 +244,55 @@ impl ProofDirectory {
     ) -> anyhow::Result<()> {
         let proofs: Vec<_> = self.proofs.clone().into_iter().zip((0..).map(is_chosen)).collect();
         let mut answers = answers.map(|answers| index_of(answers, &self.filter)).transpose()?;
-        for batch in proofs.chunks(if answers.is_some() { ANSWERS_MAX } else { 1 }) {
-            let mut read = Vec::new();
-            for (path, is_chosen) in batch {
-                let evidence = self.read(path, rerunner.parts);
-                let job = evidence.iter().flat_map(|it| &it.jobs).next().filter(|_| *is_chosen);
-                let found =
-                    answers.as_mut().zip(job).map(|(all, job)| all.find(job.proof.output()));
-                let answer = found.and_then(|files| files.first().cloned());
-                read.push((evidence, answer));
+        let batches = proofs.chunks(if answers.is_some() { ANSWERS_MAX } else { 1 });
+        // Reading runs ahead of the verdicts.
+        let directory = RefCell::new(self);
+        let begun = batches.flat_map(|batch| {
+            directory.borrow_mut().begin_checks(batch, signers, rerunner, answers.as_mut())
+        });
+        rerun_all(rerunner, begun, |mut begun, reruns| {
+            let depth = depth_of(begun.is_chosen, begun.score.as_ref(), rerunner);
+            if let Ok((evidence, report)) = &mut begun.checked {
+                check_after_reruns(evidence, depth, reruns, report);
+                directory.borrow_mut().cover(evidence, report);
             }
-            let scored =
-                read.iter().filter_map(|(it, answer)| it.as_ref().ok().zip(answer.as_deref()));
-            let mut scores = rerunner.score(&scored.collect::<Vec<_>>()).into_iter();
-            for ((path, is_chosen), (evidence, answer)) in batch.iter().zip(read) {
-                let depth = match answer.as_deref().and_then(|it| Some((it, scores.next()?))) {
-                    Some((answer, verdict)) => CheckDepth::Scored(answer, verdict),
-                    None if !is_chosen => CheckDepth::Files,
-                    None if answers.is_none() => CheckDepth::Rerun(rerunner),
-                    None => {
-                        let why = "its completion is not found; name their directory by --answer";
-                        CheckDepth::Scored(path, Verdict::Unverifiable(why.into()))
-                    }
-                };
-                let checked = evidence.map(|evidence| {
-                    let report = check(&evidence, signers, depth);
-                    self.cover(&evidence, &report);
-                    (evidence, report)
-                });
-                each(path, *is_chosen, checked)?;
-            }
+            each(&begun.path, begun.is_chosen, begun.checked)
+        })
+    }
+
+    /// Reads proofs, scores their completions together, and checks all that needs no rerun.
+    fn begin_checks(
+        &mut self,
+        batch: &[(PathBuf, bool)],
+        signers: &Signers,
+        rerunner: Rerunner,
+        mut answers: Option<&mut FileIndex>,
+    ) -> Vec<BegunCheck> {
+        let mut read = Vec::new();
+        for (path, is_chosen) in batch {
+            let evidence = self.read(path, rerunner.parts);
+            let job = evidence.iter().flat_map(|it| &it.jobs).next().filter(|_| *is_chosen);
+            let found = answers.as_mut().zip(job).map(|(all, job)| all.find(job.proof.output()));
+            let answer = found.and_then(|files| files.first().cloned());
+            read.push((evidence, answer));
         }
-        Ok(())
+        let scored = read.iter().filter_map(|(it, answer)| it.as_ref().ok().zip(answer.as_deref()));
+        let mut scores = rerunner.score(&scored.collect::<Vec<_>>()).into_iter();
+        let mut begun = Vec::new();
+        for ((path, is_chosen), (evidence, answer)) in batch.iter().cloned().zip(read) {
+            let mut score = answer.and_then(|it| Some((it, scores.next()?)));
+            if score.is_none() && is_chosen && answers.is_some() {
+                let why = "its completion is not found; name their directory by --answer";
+                score = Some((path.clone(), Verdict::Unverifiable(why.into())));
+            }
+            let depth = depth_of(is_chosen, score.as_ref(), rerunner);
+            let checked = evidence.map(|evidence| {
+                let report = check_before_reruns(&evidence, signers, &depth, &self.node_files);
+                (evidence, report)
+            });
+            begun.push(BegunCheck { path, is_chosen, score, checked });
+        }
+        begun
     }
 
     pub(crate) fn cover(&mut self, evidence: &Evidence, report: &VerifyReport) {
@@ -277,6 +312,29 @@ impl ProofDirectory {
             false => CheckedPart::uncovered(file, PartStatus::Skipped),
         };
         others.into_iter().map(part).collect()
+    }
+}
+
+impl QueuedProof for BegunCheck {
+    fn evidence(&self) -> Option<&Evidence> {
+        self.checked.as_ref().ok().map(|(evidence, _)| evidence)
+    }
+
+    fn needs_rerun(&self) -> bool {
+        let is_in_order = matches!(&self.checked, Ok((_, report)) if report.objection().is_none());
+        self.is_chosen && self.score.is_none() && is_in_order
+    }
+}
+
+fn depth_of<'a>(
+    is_chosen: bool,
+    score: Option<&'a (PathBuf, Verdict)>,
+    rerunner: Rerunner<'a>,
+) -> CheckDepth<'a> {
+    match score {
+        Some((answer, verdict)) => CheckDepth::Scored(answer, verdict.clone()),
+        None if is_chosen => CheckDepth::Rerun(rerunner),
+        None => CheckDepth::Files,
     }
 }
 

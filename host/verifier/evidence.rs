@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::io::{self, Write};
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use tempfile::{NamedTempFile, TempPath};
 
@@ -97,10 +98,11 @@ impl StepKind {
 
 type SliceWriter = dyn Fn(&mut dyn Write) -> io::Result<()> + Send + Sync;
 
+#[derive(Clone)]
 pub enum HeldSlice {
     File(PathBuf),
     /// A slice that is made from other files, and the verdict if its proof names another.
-    Made(Box<SliceWriter>, Verdict),
+    Made(Arc<SliceWriter>, Verdict),
 }
 
 impl ClaimedJob {

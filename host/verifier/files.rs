@@ -1,5 +1,7 @@
 //! Finds and hashes the user's files.
 
+use std::cell::RefCell;
+use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, FileType};
 use std::io;
@@ -34,12 +36,30 @@ pub fn has_digest(path: &Path, digest: Digest) -> anyhow::Result<bool> {
 
 /// Resolves the directory of a file. A link keeps its own name.
 pub fn absolute(file: impl AsRef<Path>) -> io::Result<PathBuf> {
-    let file = file.as_ref();
-    Ok(file.with_file_name(".").canonicalize()?.join(file.file_name().unwrap_or_default()))
+    ResolvedDirectories::default().absolute(file.as_ref())
+}
+
+/// Does the same as [`absolute`] for many files, and resolves each directory once.
+#[derive(Default)]
+pub struct ResolvedDirectories(RefCell<HashMap<PathBuf, PathBuf>>);
+
+impl ResolvedDirectories {
+    pub fn absolute(&self, file: &Path) -> io::Result<PathBuf> {
+        let mut known = self.0.borrow_mut();
+        let directory = match known.entry(file.with_file_name(".")) {
+            Entry::Occupied(known) => known.into_mut(),
+            Entry::Vacant(new) => {
+                let resolved = new.key().canonicalize()?;
+                new.insert(resolved)
+            }
+        };
+        Ok(directory.join(file.file_name().unwrap_or_default()))
+    }
 }
 
 pub fn is_same_path(one: &Path, other: &Path) -> bool {
-    absolute(one).is_ok_and(|one| absolute(other).is_ok_and(|other| one == other))
+    one.file_name().zip(other.file_name()).is_none_or(|(one, other)| one == other)
+        && absolute(one).is_ok_and(|one| absolute(other).is_ok_and(|other| one == other))
 }
 
 /// Returns whether an operating system has added the file, or a directory above it.

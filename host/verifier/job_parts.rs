@@ -71,6 +71,8 @@ pub struct JobParts {
     runtimes: Vec<(String, StoredRuntime)>,
     /// Each file is read once, for any number of jobs.
     opened: Mutex<HashMap<PathBuf, Asset>>,
+    /// The same for the stored trees and models. Each keeps a file open.
+    stored: Mutex<HashMap<Digest, Asset>>,
     pub(crate) root: GivenRoot,
     guests: Mutex<HashMap<Digest, NamedGuest>>,
 }
@@ -93,6 +95,7 @@ impl JobParts {
             runtimes: known.chain(stored).collect(),
             trees,
             opened: Mutex::default(),
+            stored: Mutex::default(),
             root: GivenRoot::default(),
         })
     }
@@ -331,9 +334,16 @@ impl JobParts {
             .or_else(|| self.opened.lock().values().find(|it| it.digest() == *digest).cloned())
             .or_else(|| self.root.asset_of(digest))
             .or_else(|| self.packed.get(digest).and_then(packed))
-            .or_else(|| self.trees.asset_of(digest))
-            .or_else(|| self.models.asset_of(digest))
+            .or_else(|| self.stored_asset(digest))
             .or_else(|| self.kept.text_of_anyone(digest).map(Asset::new))
+    }
+
+    fn stored_asset(&self, digest: &Digest) -> Option<Asset> {
+        let open = || self.trees.asset_of(digest).or_else(|| self.models.asset_of(digest));
+        Some(match self.stored.lock().entry(*digest) {
+            Entry::Occupied(known) => known.get().clone(),
+            Entry::Vacant(new) => new.insert(open()?).clone(),
+        })
     }
 
     /// Returns the user's files that have the part with this digest. A tree has all its entries.

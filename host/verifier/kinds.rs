@@ -89,8 +89,9 @@ impl Evidence {
             evidence.links.extend(exchanged_input(file.proof(), &evidence.files));
         }
         let HeldFiles { proof, inputs, outputs, .. } = &evidence.files;
-        let is_held = inputs.iter().chain(outputs).chain([proof]).any(|it| is_same_path(it, name));
-        if name.is_file() && !is_held {
+        let is_held =
+            || inputs.iter().chain(outputs).chain([proof]).any(|it| is_same_path(it, name));
+        if name.is_file() && !is_held() {
             evidence.links.push(CheckedPart::uncovered(name, PartStatus::Skipped));
         }
         Ok(evidence)

@@ -19,7 +19,10 @@ mod describe;
 /// Node.js on the PATH.
 pub mod nodejs;
 mod v8;
+mod parallel;
+mod batch;
 mod rerun;
+mod queue;
 mod check;
 mod directory;
 mod sniff;
@@ -32,6 +35,7 @@ mod results;
 mod summary;
 
 pub use self::any_proof::{AnyProof, NotValid, ProofFile};
+pub use self::batch::ProofEngines;
 pub use self::check::{CheckDepth, check};
 pub use self::describe::{StepSummary, describe_run};
 pub use self::directory::ProofDirectory;
@@ -44,7 +48,7 @@ pub use self::library::GivenLibrary;
 pub use self::own_inputs::OwnInputs;
 pub use self::repacked::{SEARCH_COMMAND, contains_proof, serve_search};
 pub use self::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
-pub use self::rerun::{ProofEngines, Rerunner};
+pub use self::rerun::Rerunner;
 pub use self::results::{CheckedResult, OpenedResult, RerunOptions, ResultWalk, WalkEvent};
 pub use self::signers::{Signers, describe_owner};
 pub use self::sniff::PathKind;

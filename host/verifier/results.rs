@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{anyhow, ensure};
 
+use crate::batch::ProofEngines;
 use crate::check::{CheckDepth, check};
 use crate::directory::{CheckedProof, ProofDirectory};
 use crate::discovery::{files_of_jobs, may_be_pack};
@@ -13,7 +14,7 @@ use crate::kinds::{is_response, proofs_in, unused_modules};
 use crate::own_inputs::OwnInputs;
 use crate::pack::{UnpackedFiles, unpack};
 use crate::report::{CheckedPart, PartRole, PartStatus, VerifyReport};
-use crate::rerun::{ProofEngines, Rerunner};
+use crate::rerun::Rerunner;
 use crate::signers::Signers;
 use crate::sniff::PathKind;
 use compute_remote::SampleSize;

@@ -4,6 +4,7 @@
 mod claims;
 mod kept_code;
 mod run_code;
+mod series;
 
 use std::path::PathBuf;
 use std::sync::Arc;

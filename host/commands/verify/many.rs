@@ -140,7 +140,8 @@ impl<'a> ManyResults<'a> {
             return Ok(());
         }
         let is_scored = self.args.answer.is_some();
-        let printer = VerdictPrinter { parts, is_scored, unpacked: *unpacked };
+        let printer =
+            VerdictPrinter { parts, is_scored, is_json: self.args.json, unpacked: *unpacked };
         if !is_in_order && !self.args.json {
             printer.print_report(evidence, report);
         }

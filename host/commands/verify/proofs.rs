@@ -139,7 +139,7 @@ fn one(
         report.parts.extend(unpacked.compare(own, signers, parts)?);
     }
     let (is_scored, unpacked) = (args.answer.is_some(), source.unpacked.as_ref());
-    let printer = VerdictPrinter { parts, is_scored, unpacked };
+    let printer = VerdictPrinter { parts, is_scored, is_json: args.json, unpacked };
     if !args.json {
         printer.print_report(&evidence, &report);
     }

@@ -62,6 +62,7 @@ pub struct VerdictPrinter<'a> {
     pub parts: &'a JobParts,
     /// Whether `--answer` has replaced the reruns.
     pub is_scored: bool,
+    pub is_json: bool,
     /// The pack or page that has the files.
     pub unpacked: Option<&'a UnpackedFiles>,
 }
@@ -86,8 +87,15 @@ impl VerdictPrinter<'_> {
         evidence: &Evidence,
         report: &VerifyReport,
     ) -> VerdictLine {
-        let steps = StepSummary::all(evidence, self.parts);
         let (mut fields, summary) = self.of_kind(evidence, report);
+        let verdict = report.verdict();
+        let why = verdict.why().map(|why| self.named(why));
+        let mut line = VerdictLine::new(file, &verdict, why.as_deref());
+        line.text.extend(summary.filter(|_| why.is_none()).map(|summary| format!(": {summary}")));
+        if !self.is_json {
+            return line;
+        }
+        let steps = StepSummary::all(evidence, self.parts);
         let check = |CheckedPart { role, status, file, detail }: &CheckedPart| {
             let file = file.as_ref().map(|file| self.named(&file.to_string_lossy()));
             let (part, status, detail) = (role.name(), status.word(), self.named(detail));
@@ -96,13 +104,9 @@ impl VerdictPrinter<'_> {
         fields["signers"] = json!(evidence.signers);
         fields["claims"] = steps.into_iter().map(|step| step.object).collect();
         fields["checks"] = report.parts.iter().map(check).collect();
-        let verdict = report.verdict();
-        let why = verdict.why().map(|why| self.named(why));
-        let mut line = VerdictLine::new(file, &verdict, why.as_deref());
         for (name, value) in fields.as_object().cloned().into_iter().flatten() {
             line.object[name] = value;
         }
-        line.text.extend(summary.filter(|_| why.is_none()).map(|summary| format!(": {summary}")));
         line
     }
 

@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::ensure;
 use tempfile::{NamedTempFile, TempPath};
@@ -146,7 +147,7 @@ impl StepChain {
         let write = move |to: &mut dyn Write| {
             pieces.iter().try_for_each(|piece| io::copy(&mut File::open(piece)?, to).map(drop))
         };
-        Ok(HeldSlice::Made(Box::new(write), Verdict::Disagree(OTHER_INPUT.into())))
+        Ok(HeldSlice::Made(Arc::new(write), Verdict::Disagree(OTHER_INPUT.into())))
     }
 
     /// Compares the directory with the state after the last step.

@@ -135,7 +135,7 @@ fn cut_inputs(
         let other = Verdict::NotComparable(format!("{} is not what the proof has read", job.name));
         let cut = cut.clone();
         let write = move |mut to: &mut dyn Write| cut.write(index, &mut to).map(drop);
-        job.slice = Some(HeldSlice::Made(Box::new(write), other));
+        job.slice = Some(HeldSlice::Made(Arc::new(write), other));
     }
     Ok(Ok(()))
 }

@@ -3,6 +3,7 @@
 use std::fs::File;
 use std::io::Write;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, HeldFiles, HeldSlice, StepKind};
 use crate::report::{CheckedPart, PartRole, PartStatus};
@@ -55,7 +56,7 @@ pub fn read(video: &VideoProof, files: HeldFiles) -> anyhow::Result<Evidence> {
                 planned.slice.write(&File::open(&source)?, &mut to).map(drop)
             };
             let other = Verdict::Disagree("its proof is of another segment".into());
-            HeldSlice::Made(Box::new(write), other)
+            HeldSlice::Made(Arc::new(write), other)
         };
         add(job, &planned.step, source.cloned().map(slice))?;
     }

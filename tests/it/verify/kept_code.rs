@@ -7,7 +7,7 @@ use std::path::Path;
 use compute_compare::{Matrix, RunCount};
 use compute_jobs::job::Tenant;
 use compute_jobs::modules::CompiledCode;
-use compute_rerun::{GuestModule, NamedGuest, Verifier};
+use compute_rerun::{EngineJob, GuestModule, NamedGuest, Verifier};
 use compute_sandbox::digest::{Digest, MacKey};
 use compute_sandbox::{EngineKind, Outcome};
 
@@ -43,6 +43,25 @@ fn kept(directory: &Path) -> Vec<Digest> {
     names
         .map(|name| name.to_str().unwrap().strip_suffix(".code").unwrap().parse().unwrap())
         .collect()
+}
+
+#[test]
+fn of_several_processes_only_one_compiles_a_module() {
+    let here = Workplace::new();
+    fs::create_dir(here.path("answers")).unwrap();
+    let script = format!("{} \"$@\" | tee {}/$$", plain_node(), here.path("answers").display());
+    let directory = tempfile::tempdir().unwrap();
+    let verifier = Verifier::new(here.script("recording", &script), Some(cache(directory.path())));
+    let job = EngineJob::new(EngineKind::Cranelift, &guest(1).module, &case(b""), 1);
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| verifier.run(&job));
+        }
+    });
+    let answers = fs::read_dir(here.path("answers")).unwrap();
+    let lengths = Vec::from_iter(answers.map(|entry| entry.unwrap().metadata().unwrap().len()));
+    let with_code = lengths.iter().filter(|bytes| **bytes > 100_000).count();
+    assert_eq!((lengths.len(), with_code), (4, 1), "{lengths:?}");
 }
 
 /// A reader of the secret could store any code in the cache.
