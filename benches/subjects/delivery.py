@@ -116,9 +116,9 @@ def courier(bench: Bench, work: Path, link: Link) -> Iterator[Callable[[list[Pat
 
 
 @contextmanager
-def rsync(_: Bench, work: Path, link: Link) -> Iterator[Callable[[list[Path]], None]]:
+def rsync(_: Bench, work: Path, link: Link, flags: str = "-az --partial") -> Iterator[Callable[[list[Path]], None]]:
     def send(paths: list[Path]) -> None:
-        command = ["rsync", "-az", "--partial", *paths, f"rsync://127.0.0.1:{link.near}/in/laptop/"]
+        command = ["rsync", *flags.split(), *paths, f"rsync://127.0.0.1:{link.near}/in/laptop/"]
         if not any(succeeds(*command) for _ in range(60)):
             raise RuntimeError("rsync has failed 60 times")
 

@@ -1,0 +1,28 @@
+//! An HTTP handler that counts the vowels in the body of a request.
+
+use std::io::Read as _;
+
+use wasip2::exports::http::incoming_handler::Guest;
+use wasip2::http::types::{
+    Fields, IncomingRequest, OutgoingBody, OutgoingResponse, ResponseOutparam,
+};
+
+struct VowelCounter;
+
+wasip2::http::proxy::export!(VowelCounter);
+
+impl Guest for VowelCounter {
+    fn handle(request: IncomingRequest, out: ResponseOutparam) {
+        let (received, mut text) = (request.consume().unwrap(), Vec::new());
+        received.stream().unwrap().read_to_end(&mut text).unwrap();
+        let count = text.iter().filter(|byte| b"aeiouAEIOU".contains(byte)).count();
+        let answer = format!("{{\"count\":{count}}}");
+
+        let length = ("content-length".to_owned(), answer.len().to_string().into_bytes());
+        let response = OutgoingResponse::new(Fields::from_list(&[length]).unwrap());
+        let body = response.body().unwrap();
+        ResponseOutparam::set(out, Ok(response));
+        body.write().unwrap().blocking_write_and_flush(answer.as_bytes()).unwrap();
+        OutgoingBody::finish(body, None).unwrap();
+    }
+}
