@@ -1,13 +1,16 @@
 //! Many proofs: their jobs share processes and cores, and each keeps its own verdict.
 
 use std::fs;
-use std::process::Command;
+use std::io::{BufRead as _, BufReader};
+use std::process::{Command, Stdio};
 
+use compute_base::process::cores;
 use compute_rerun::{EngineJob, EngineResult, GuestModule, VERIFY_COMMAND, Verifier};
 use compute_sandbox::EngineKind;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::{case, lie, metered};
-use crate::support::{Ran, Workplace, blake3, noise, plain_node, require, size};
+use crate::support::{Ran, Workplace, blake3, noise, plain_node, require, size, wait_for};
 
 /// Returns a guest whose output depends on all earlier runs of its instance. It never ends
 /// on a slice that begins with `!`.
@@ -43,6 +46,17 @@ fn results(count: usize) -> Workplace {
     here
 }
 
+/// Replaces an input by an endless one, and writes the file `lie`, which claims `gas` for it.
+fn lie_about_endless_job(here: &Workplace, name: &str, gas: u64) {
+    let slice = format!("!{name}");
+    here.file(format!("in/{name}"), &slice);
+    lie(here, &format!("out/{name}.proof"), |job, execution| {
+        job.input.blake3 = blake3(&slice).parse().unwrap();
+        job.input.bytes = slice.len() as u64;
+        (job.limits.gas, execution.usage.gas) = (u64::MAX, gas);
+    });
+}
+
 /// Spoils a result in one of several ways, or none. Returns the beginning of its verdict.
 fn spoil(here: &Workplace, name: &str, way: u8) -> &'static str {
     let proof = format!("out/{name}.proof");
@@ -65,13 +79,7 @@ fn spoil(here: &Workplace, name: &str, way: u8) -> &'static str {
             "unverifiable: the program of this proof"
         }
         4 | 5 => {
-            let slice = format!("!{name}");
-            here.file(format!("in/{name}"), &slice);
-            lie(here, &proof, |job, execution| {
-                (job.input.blake3, job.input.bytes) = (blake3(&slice).parse().unwrap(), 5);
-                job.limits.gas = u64::MAX;
-                execution.usage.gas = if way == 4 { 7 } else { 1 << 28 };
-            });
+            lie_about_endless_job(here, name, if way == 4 { 7 } else { 1 << 28 });
             "disagree: winch gives more than"
         }
         _ => return "agree",
@@ -109,6 +117,39 @@ fn the_small_proofs_of_a_module_share_a_process() {
     assert_eq!(Ran::of(command).code, 0);
     let calls = fs::read_to_string(here.path("calls")).unwrap();
     assert_eq!(calls.matches(VERIFY_COMMAND).count(), 2, "{calls}");
+}
+
+/// Returns the children of a process that run jobs.
+fn running_children(parent: u32) -> Vec<Pid> {
+    let threads = fs::read_dir(format!("/proc/{parent}/task")).unwrap().flatten();
+    let lists = threads.flat_map(|thread| fs::read_to_string(thread.path().join("children")));
+    let runs_jobs = |pid: &&str| {
+        fs::read_to_string(format!("/proc/{pid}/cmdline"))
+            .is_ok_and(|it| it.contains(VERIFY_COMMAND))
+    };
+    let children = String::from_iter(lists);
+    let children = children.split_whitespace().filter(runs_jobs);
+    children.filter_map(|pid| Pid::from_raw(pid.parse().ok()?)).collect()
+}
+
+#[test]
+fn long_jobs_run_at_once_and_delay_no_earlier_verdict() {
+    let (long, here) = (cores().min(2), results(4));
+    for name in &["0003", "0002"][..long] {
+        lie_about_endless_job(&here, name, 1 << 40);
+        fs::rename(here.path("lie"), here.path(format!("out/{name}.proof"))).unwrap();
+        fs::remove_file(here.path(format!("out/{name}.output"))).unwrap();
+    }
+    let mut command = here.command(["verify", "out", "in", "--partial"]);
+    let mut verify = command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut lines = BufReader::new(verify.stdout.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.by_ref().take(4 - long).all(|line| line.ends_with(": agree")));
+    let all = || Some(running_children(verify.id())).filter(|children| children.len() == long);
+    for child in wait_for("a process for each long job", all) {
+        kill_process(child, Signal::KILL).unwrap();
+    }
+    let killed = lines.filter(|line| line.contains("unverifiable") && line.contains("SIGKILL"));
+    assert_eq!((killed.count(), verify.wait().unwrap().code()), (long, Some(2)));
 }
 
 #[test]
