@@ -5,6 +5,7 @@ mod group_commit;
 mod health;
 mod record;
 mod record_log;
+mod sync_group;
 mod staging;
 mod required;
 mod database;
@@ -29,8 +30,9 @@ pub use self::record_log::{LogRecord, RecordIter, RecordLog};
 pub use self::required::RequiredFile;
 pub use self::reserve::{Reserve, is_no_space};
 pub use self::retention::{Amount, Evicted, Eviction, Retention};
-pub use self::staging::{StagedFile, WrittenFile};
+pub use self::staging::{StagedFile, StagedGroup, WrittenFile};
 pub use self::staging::{StagingDirectory, digest_of, entries, if_exists};
+pub use self::sync_group::SyncGroup;
 pub use self::turns::{HeldStore, StoreTurns};
 
 /// A failure of a store that is independent of its content.

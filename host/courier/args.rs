@@ -29,7 +29,11 @@ pub enum CourierCommand {
         expires: Duration,
     },
     /// Accept files for a peer, and print the id of each receipt when both are on disk
+    #[serde(skip)]
     Send(Box<SendArguments>),
+    /// The request of `send` to its node.
+    #[command(skip)]
+    Accept(AcceptRequest),
     /// The request that precedes the increments of a folder.
     #[command(skip)]
     BeginFolder { name: BundleName, to: KeyName, expires: Option<Duration> },
@@ -152,17 +156,15 @@ impl CourierCommand {
     }
 }
 
-#[derive(Args, Clone, Serialize, Deserialize)]
+#[derive(Args, Clone)]
 pub struct SendArguments {
     /// The files or folders to send, or `-` for standard input; of exactly two words, the second is
     /// the sender, unless --files, --sender or --on is given; it is refused if it may be a file or
     /// a destination
     #[arg(value_name = "FILE", required = true)]
-    #[serde(skip)]
     pub paths: Vec<PathBuf>,
     /// Take every word as a file, also the second of two; use it with patterns such as *.txt
     #[arg(long)]
-    #[serde(skip)]
     pub files: bool,
     /// The sender of the bundles [default: this node, by the short form of its key]
     #[arg(long, value_name = "NAME")]
@@ -179,39 +181,45 @@ pub struct SendArguments {
     pub name: Option<BundleName>,
     /// Leave out the files and the entries of folders that match, as in .gitignore; can be repeated
     #[arg(long, value_name = "PATTERN")]
-    #[serde(skip)]
     pub exclude: Vec<String>,
     /// Send only what has changed in each folder, and merge that into the peer's copy
     #[arg(long, conflicts_with = "on")]
-    #[serde(skip)]
     pub incremental: bool,
     /// Also delete the peer's copies of files that the folder no longer has
     #[arg(long, requires = "incremental")]
-    #[serde(skip)]
     pub delete: bool,
     /// Continue the folder of this name, although it was sent from another path
     #[arg(long, requires = "incremental")]
-    #[serde(skip)]
     pub merge: bool,
     /// Deliver a file even if the peer still has it as the newest version
     #[arg(long)]
-    #[serde(skip)]
     pub again: bool,
     /// Encrypt each file and its name for this peer alone [default: the one of --to]
     #[arg(long, value_name = "PEER", num_args = 0..=1, require_equals = true)]
-    #[serde(skip)]
     pub seal: Option<Option<KeyName>>,
     /// The word after `--seal` and a space, which is among the `paths`.
     #[arg(skip)]
-    #[serde(skip)]
     pub after_seal: Option<KeyName>,
     /// Let this remote carry them to its peer of --to, with the token as the sender
     #[arg(long, value_name = "REMOTE", requires = "to", conflicts_with = "sender")]
-    #[serde(skip)]
     pub on: Option<RemoteName>,
-    /// The one file that follows a request to the node.
-    #[arg(skip)]
+}
+
+/// The bytes of the bundles follow the request, in their order.
+#[derive(Serialize, Deserialize)]
+pub struct AcceptRequest {
+    pub sender: Option<Sender>,
+    pub to: Option<KeyName>,
+    pub expires: Option<Duration>,
+    pub bundles: Vec<FollowingBundle>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct FollowingBundle {
+    pub name: Option<BundleName>,
     pub file: SentFile,
+    /// `None` for all bytes up to the end.
+    pub bytes: Option<u64>,
 }
 
 #[derive(Args, Serialize, Deserialize)]

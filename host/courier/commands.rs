@@ -2,6 +2,7 @@
 //! of values. So the command line gets the same replies, whether it executes the command itself or
 //! sends it to the running node.
 
+mod accept;
 mod list;
 mod peers;
 
@@ -11,33 +12,28 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
 use compute_folders::InboxComparison;
-use tokio::io::{AsyncRead, AsyncReadExt as _};
+use tokio::io::AsyncRead;
 use tokio::task::block_in_place;
 
+use self::accept::{accept, accept_one};
 use self::list::{LIST_PAGE, ListFilter, list};
-use super::args::{AckCommand, CourierCommand, SendArguments};
-use super::events::{
-    CourierEvent, SendStatus, acknowledged, received_bundle, report_notices, rewards,
-};
+use super::args::{AckCommand, CourierCommand};
+use super::events::{CourierEvent, acknowledged, received_bundle, report_notices, rewards};
 use super::find::{FindError, MatchedItem, find, find_if};
 use super::increments::HeldFolder;
 use super::prune::prune;
-use super::send::{BundleUpload, SentBundle};
-use super::store::{FsckReport, ReceivedFolder, StoredIncrement, SubmitResult};
-use super::wire::{IdPrefix, Receipt, ReceiptId, ReceiptState, Sender};
+use super::store::{FsckReport, ReceivedFolder, StoredIncrement};
+use super::wire::{IdPrefix, Receipt, ReceiptId, ReceiptState};
 use super::{Courier, FlushMode, Summary, removable_media};
 use crate::base::binary::Binary;
 use crate::base::blocking::blocking;
 use crate::base::time::millis;
 use crate::key::KeyName;
 
-/// Bytes of a bundle per write.
-const CHUNK_BYTES: usize = 256 << 10;
-
 /// Problem of a command that was interrupted.
 pub const INTERRUPTED: &str = "interrupted";
 
-/// Executes `request`, and passes each reply to `reply`. `bundle` is the bundle that follows the
+/// Executes `request`, and passes each reply to `reply`. `bundle` has the bytes that follow the
 /// request, if any. Ends early when `interrupted` completes.
 pub async fn execute(
     courier: &Arc<Courier>,
@@ -50,12 +46,8 @@ pub async fn execute(
         CourierCommand::Invite { name, url, expires } => {
             reply(peers::invite(courier, name, &url.unwrap_or_default(), expires)?);
         }
-        CourierCommand::Send(arguments) => {
-            let SendArguments { sender, to, expires, name, file, .. } = *arguments;
-            let sender = sender.unwrap_or_else(|| Sender::of_node(&courier.public_key()));
-            let upload = courier.begin_send(sender, to, expires.map(millis))?;
-            reply(receive_bundle(upload.with_file(name, file), bundle).await?);
-        }
+        CourierCommand::Send(_) => bail!("`send` reads its files in its own process"),
+        CourierCommand::Accept(request) => accept(courier, request, bundle, reply).await?,
         CourierCommand::Onward { id, to } => relay(courier, id, to, reply).await?,
         CourierCommand::BeginFolder { name, to, expires } => {
             let key = courier.peer_for(Some(&to)).map_err(anyhow::Error::msg)?.public_key;
@@ -129,7 +121,7 @@ async fn relay(
     let bundle = bundle.with_context(|| {
         format!("the file of the received bundle {id} is missing; `node courier fsck` checks all")
     })?;
-    reply(receive_bundle(upload, tokio::fs::File::from_std(bundle)).await?);
+    reply(accept_one(upload, tokio::fs::File::from_std(bundle)).await?);
     if !courier.store.is_newest(&carrier, &id, &received)? {
         let what = format!("{id} is superseded here, and becomes the newest version there");
         reply(CourierEvent::Warning { what });
@@ -249,42 +241,6 @@ async fn check(
             is_cancelled.store(true, Ordering::Relaxed);
             bail!(INTERRUPTED)
         }
-    }
-}
-
-/// Accepts a bundle from a stream.
-async fn receive_bundle(
-    mut upload: BundleUpload,
-    mut bytes: impl AsyncRead + Unpin,
-) -> anyhow::Result<CourierEvent> {
-    loop {
-        let mut chunk = Vec::with_capacity(CHUNK_BYTES);
-        let mut part = (&mut bytes).take(CHUNK_BYTES as u64);
-        let read = part.read_to_end(&mut chunk).await;
-        read.map_err(|error| anyhow!("cannot read the bundle: {error}"))?;
-        let is_last = chunk.len() < CHUNK_BYTES;
-        upload = blocking(move || upload.write(&chunk).map(|()| upload)).await??;
-        if is_last {
-            break;
-        }
-    }
-    Ok(blocking(move || upload.finish()).await??.into())
-}
-
-impl From<SentBundle> for CourierEvent {
-    fn from(sent: SentBundle) -> Self {
-        let SentBundle { id, bytes, sender, to, submitted, repeated, replaces, repeats_folder } =
-            sent;
-        let was = match submitted {
-            SubmitResult::Known(receipt) if receipt.state == ReceiptState::Dead => SendStatus::Dead,
-            _ if repeated.is_some() => SendStatus::Acknowledged,
-            SubmitResult::New => SendStatus::New,
-            SubmitResult::Known(_) => SendStatus::Pending,
-            SubmitResult::Credited(_) => SendStatus::Acknowledged,
-        };
-        // The receipt of a repeat leaves no acknowledgement if the peer still has the bundle.
-        let (id, repeat) = repeated.map_or((id, None), |repeated| (repeated, Some(id)));
-        Self::Sent { id, bytes, was, sender, to, repeat, replaces, repeats_folder }
     }
 }
 

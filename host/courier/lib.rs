@@ -60,6 +60,7 @@ pub mod command_line;
 use compute_base::{self as base, digest, key, storage};
 use compute_folders::file_tree;
 use compute_proof as proof;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -298,8 +299,14 @@ impl Courier {
         (self.clock)()
     }
 
-    fn lock_file(&self, file: &CourierFileId) -> MutexGuard<'_, ()> {
-        self.files[usize::from(file.as_bytes()[0])].lock()
+    fn lock_file(&self, file: &CourierFileId) -> Vec<MutexGuard<'_, ()>> {
+        self.lock_files(std::iter::once(*file))
+    }
+
+    /// All callers take the locks in one order.
+    fn lock_files(&self, files: impl Iterator<Item = CourierFileId>) -> Vec<MutexGuard<'_, ()>> {
+        let locks = BTreeSet::from_iter(files.map(|file| usize::from(file.as_bytes()[0])));
+        locks.into_iter().map(|at| self.files[at].lock()).collect()
     }
 
     /// Returns a random number for delays that should differ between nodes.

@@ -1,20 +1,25 @@
 //! Sending of a bundle: its bytes are staged as they arrive, and the receipt is reported when both
-//! are on disk.
+//! are on disk. `group` stores the bundles that are complete.
+
+mod group;
+#[cfg(test)]
+mod tests;
 
 use std::sync::Arc;
 
 use compute_folders::{IncrementSpan, SentFolder};
 use serde::{Deserialize, Serialize};
 
+pub use self::group::UploadGroup;
 use super::Courier;
-use super::store::{CourierStoreError, Received, SubmitResult, blob_of};
+use super::store::{CourierStoreError, Received, SubmitResult};
 use super::wire::{
     BundleName, CLOCK_SET_MS, CourierFileId, FileAttributes, Receipt, ReceiptId, ReceiptState,
-    Sender, SentVersion,
+    Sender,
 };
 use crate::digest::Digest;
 use crate::key::{KeyName, PublicKey};
-use crate::storage::{StagedFile, StorageError};
+use crate::storage::{Amount, StagedFile, StorageError};
 
 /// Percentage of the queue's quota up to which tokens may send. The rest is for the owner and for
 /// relays. No owner: receipts do not record a tenant, so the tokens share this part.
@@ -61,6 +66,11 @@ pub enum SendError {
 pub struct BundleUpload {
     courier: Arc<Courier>,
     staged: StagedFile,
+    terms: UploadTerms,
+}
+
+/// All that is known of a bundle before its bytes.
+struct UploadTerms {
     sender: Sender,
     to: Option<KeyName>,
     hops: u8,
@@ -150,28 +160,31 @@ impl Courier {
         if expires_ms <= self.now_ms() {
             return Err(SendError::Expired);
         }
-        self.check_quota(0, 100)?;
+        self.check_quota(Amount { entries: 1, bytes: 0 }, 100)?;
+        let file = SentFile::default();
         Ok(BundleUpload {
             courier: self.clone(),
             staged: self.store.stage()?,
-            sender,
-            to,
-            hops,
-            expires_ms,
-            name: None,
-            file: SentFile::default(),
-            quota_percent: 100,
+            terms: UploadTerms {
+                sender,
+                to,
+                hops,
+                expires_ms,
+                name: None,
+                file,
+                quota_percent: 100,
+            },
         })
     }
 
-    /// Checks that one more receipt, with a bundle of `more` bytes, fits into a part of the quota.
-    fn check_quota(&self, more: u64, percent: u64) -> Result<(), SendError> {
+    /// Checks that `more` receipts, with their bundles, fit into a part of the quota.
+    fn check_quota(&self, more: Amount, percent: u64) -> Result<(), SendError> {
         let tally = self.store.tally();
         let (receipts, bytes) =
             (tally.pending + tally.dead, tally.pending_bytes.saturating_add(tally.dead_bytes));
         let part = |max: u64| (u128::from(max) * u128::from(percent) / 100) as u64;
-        if receipts >= part(self.settings.pending_max)
-            || bytes.saturating_add(more) > part(self.settings.pending_bytes_max)
+        if receipts + more.entries > part(self.settings.pending_max)
+            || bytes.saturating_add(more.bytes) > part(self.settings.pending_bytes_max)
         {
             return Err(SendError::Full { receipts, bytes });
         }
@@ -209,36 +222,17 @@ impl Courier {
         }
         self.store.update_sent_folder(&to, &folder, |sent| sent.begin(spans))
     }
-
-    /// Records a new increment, or that another bundle replaces the folder of earlier ones.
-    fn note_in_folder(&self, receipt: &Receipt) -> Result<(), CourierStoreError> {
-        if let Some(SentVersion { file, key: Some(to), .. }) = &receipt.version
-            && (receipt.increment.is_some() || self.store.sent_folder(to, file)?.is_some())
-        {
-            self.store.update_sent_folder(to, file, |sent| match receipt.increment {
-                Some(span) => sent.expect(span),
-                None => sent.set_stale(),
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Removes the receipt that waits for a destination, if `receipt` gives its bundle one.
-    fn replace_waiting(&self, receipt: &Receipt) -> Result<Option<ReceiptId>, CourierStoreError> {
-        let Some(waiting) = self.waiting_twin(receipt)? else { return Ok(None) };
-        Ok(self.store.drop_receipt(&waiting)?.map(|dropped| dropped.id))
-    }
 }
 
 impl BundleUpload {
     /// Sets the name of the bundle's file, and what else is known of it.
     pub fn with_file(self, name: Option<BundleName>, file: SentFile) -> Self {
-        Self { name, file, ..self }
+        Self { terms: UploadTerms { name, file, ..self.terms }, ..self }
     }
 
     /// Applies the lower quota of tokens.
     pub fn of_token(self) -> Self {
-        Self { quota_percent: TOKENS_QUOTA_PERCENT, ..self }
+        Self { terms: UploadTerms { quota_percent: TOKENS_QUOTA_PERCENT, ..self.terms }, ..self }
     }
 
     /// Appends bytes to the bundle. Writes to disk.
@@ -252,82 +246,9 @@ impl BundleUpload {
 
     /// Returns when the bundle and its receipt are on disk.
     pub fn finish(self) -> Result<SentBundle, SendError> {
-        let Self { courier, staged, sender, to, hops, expires_ms, name, file, quota_percent } =
-            self;
-        courier.check_quota(staged.bytes(), quota_percent)?;
-        let finished = staged.finish()?;
-        let (bundle, now_ms) = (blob_of(&finished), courier.now_ms());
-        let destination = to.or_else(|| courier.default_destination());
-        let mut receipt = Receipt {
-            id: ReceiptId::of(&bundle, &sender, None),
-            bundle,
-            sender,
-            destination,
-            hops,
-            created_ms: now_ms,
-            expires_ms,
-            state: ReceiptState::Pending,
-            attempts: 0,
-            attempted_ms: 0,
-            due_ms: now_ms,
-            last_error: None,
-            name,
-            version: None,
-            increment: file.increment,
-        };
-        let is_of_owner = hops == 0 && quota_percent != TOKENS_QUOTA_PERCENT;
-        let key = courier.key_for(&receipt);
-        let file_id = receipt.name.as_ref().map(|name| match &file.sealed_name {
-            Some(name) => Ok(CourierFileId::of_name(name)),
-            None => courier.file_id(name, &finished, key),
-        });
-        receipt.version = file_id.transpose()?.map(|file_id| SentVersion {
-            file: file_id,
-            order: now_ms,
-            content: file.attributes.content_of(&file.content.unwrap_or(bundle.blake3)),
-            // A token could state the same content for all its bundles, and pay for one.
-            credits_content: is_of_owner && file.content.is_some(),
-            attributes: file.attributes,
-            key,
-        });
-        let _one_at_a_time = receipt.version.map(|version| courier.lock_file(&version.file));
-        let own_name = file.sealed_name.as_ref().or(receipt.name.as_ref());
-        let is_archive = file.increment.is_none() && own_name.is_some_and(BundleName::is_folder);
-        let folder = receipt.version.filter(|_| is_of_owner && is_archive);
-        let repeats_folder = folder.map_or(Ok(false), |version| courier.was_sent(&version))?;
-        let repeated = courier.identify(&mut receipt, file.again)?;
-        courier.note_in_folder(&receipt)?;
-        let submitted = courier.store.submit(finished, &receipt, repeated)?;
-        let repeated = match submitted {
-            SubmitResult::Known(_) if file.again => {
-                courier.store.forget_repeated(&receipt.id)?;
-                None
-            }
-            SubmitResult::Known(_) => courier.store.repeated(&receipt.id)?,
-            SubmitResult::New | SubmitResult::Credited(_) => repeated,
-        };
-        if is_of_owner && matches!(submitted, SubmitResult::Known(_)) {
-            courier.store.revive(&receipt.id, now_ms, expires_ms)?;
-        }
-        // A receipt for the default destination must not follow a later default now.
-        if let (SubmitResult::Known(known), Some(name), Some(key)) =
-            (&submitted, &receipt.destination, receipt.key())
-        {
-            courier.store.readdress(known, name, key)?;
-        }
-        // Neither a token nor a relay decides where the owner's bundle goes.
-        let replaces = if is_of_owner { courier.replace_waiting(&receipt)? } else { None };
-        courier.new_work.send_replace(());
-        let Receipt { id, sender, destination, .. } = receipt;
-        Ok(SentBundle {
-            id,
-            bytes: bundle.bytes,
-            sender,
-            to: destination,
-            submitted,
-            repeated,
-            replaces,
-            repeats_folder,
-        })
+        let (mut group, mut sent) = (UploadGroup::new(self.courier.clone()), Vec::new());
+        group.push(self)?;
+        group.finish(&mut sent)?;
+        Ok(sent.remove(0))
     }
 }

@@ -59,6 +59,7 @@ pub(crate) use self::keys::DestinationTag;
 pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
 pub(crate) use self::mark::{FoundMark, InboxDoubt, InboxFolder, InboxMark, MarkOrigin, list_of};
 pub(crate) use self::notices::DeliveryNotice;
+pub use self::outbox::Submission;
 pub(crate) use self::outbox::{BreakerRecord, FailedAttempt, SubmitResult};
 pub(crate) use self::partial::{PartialBundle, PartialBundles, PartialFile, PartialId};
 use self::records::NamedRecord;
@@ -69,8 +70,8 @@ use self::tally::{LatestTally, ScrubCursor};
 pub(crate) use self::unpublished::UnpublishedBundle;
 use crate::base::private_file;
 use crate::storage::{
-    self, Database, FormerLayout, NotARecord, Reserve, StagedFile, StorageError, StoreHealth,
-    WriteBatch,
+    self, Change, Database, FormerLayout, NotARecord, Reserve, StagedFile, StorageError,
+    StoreHealth, WriteBatch,
 };
 
 const FORMER: FormerLayout = FormerLayout { in_pieces: &[], changes: Some(keys::TALLY) };
@@ -246,33 +247,52 @@ impl CourierStore {
         &self,
         edit: impl FnOnce(&mut CourierChange<'_>) -> Result<T, CourierStoreError>,
     ) -> Result<T, CourierStoreError> {
-        let (result, unflushed) = {
-            let mut latest = self.latest.lock();
-            // A failed database can show a part of a batch, which `edit` would take for durable.
-            self.database.check()?;
-            let (tally, scrub) = (latest.tally, latest.scrub.clone());
-            let mut change = CourierChange {
-                database: &self.database,
-                batch: WriteBatch::default(),
-                tally,
-                scrub,
-                current: HashMap::new(),
-                is_empty: true,
-            };
-            let result = edit(&mut change)?;
-            let CourierChange { mut batch, tally: mut changed, scrub, is_empty, .. } = change;
-            if is_empty && changed == tally {
-                (result, self.database.latest_change())
-            } else {
-                changed.changes += 1;
-                batch.insert(keys::TALLY, storage::encode(&changed));
-                let unflushed = self.database.apply(batch)?;
-                *latest = LatestTally { tally: changed, scrub };
-                (result, unflushed)
-            }
+        let (result, unflushed) = self.apply(edit)?;
+        self.make_durable(&[unflushed]).map(|()| result)
+    }
+
+    /// Makes one change for each item, which sees those before it. They share one sync.
+    fn change_each<I, T>(
+        &self,
+        items: impl IntoIterator<Item = I>,
+        edit: impl Fn(&mut CourierChange<'_>, I) -> Result<T, CourierStoreError>,
+    ) -> Result<Vec<T>, CourierStoreError> {
+        let applied = items.into_iter().map(|item| self.apply(|change| edit(change, item)));
+        let (results, unflushed): (Vec<_>, Vec<_>) = applied.collect::<Result<_, _>>()?;
+        self.make_durable(&unflushed).map(|()| results)
+    }
+
+    /// The last change does not stand for the others: the database may have been reopened between.
+    fn make_durable(&self, changes: &[Change]) -> Result<(), CourierStoreError> {
+        Ok(changes.iter().try_for_each(|change| self.database.flush(*change))?)
+    }
+
+    fn apply<T>(
+        &self,
+        edit: impl FnOnce(&mut CourierChange<'_>) -> Result<T, CourierStoreError>,
+    ) -> Result<(T, Change), CourierStoreError> {
+        let mut latest = self.latest.lock();
+        // A failed database can show a part of a batch, which `edit` would take for durable.
+        self.database.check()?;
+        let (tally, scrub) = (latest.tally, latest.scrub.clone());
+        let mut change = CourierChange {
+            database: &self.database,
+            batch: WriteBatch::default(),
+            tally,
+            scrub,
+            current: HashMap::new(),
+            is_empty: true,
         };
-        self.database.flush(unflushed)?;
-        Ok(result)
+        let result = edit(&mut change)?;
+        let CourierChange { mut batch, tally: mut changed, scrub, is_empty, .. } = change;
+        if is_empty && changed == tally {
+            return Ok((result, self.database.latest_change()));
+        }
+        changed.changes += 1;
+        batch.insert(keys::TALLY, storage::encode(&changed));
+        let unflushed = self.database.apply(batch)?;
+        *latest = LatestTally { tally: changed, scrub };
+        Ok((result, unflushed))
     }
 
     /// Makes a change after which the records of folders in memory are outdated.

@@ -10,7 +10,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use crate::support::kernel::intercept;
 
-pub const SYNCS: [libc::c_long; 2] = [libc::SYS_fsync, libc::SYS_fdatasync];
+pub const SYNCS: [libc::c_long; 3] = [libc::SYS_fsync, libc::SYS_fdatasync, libc::SYS_syncfs];
 
 /// The syncs of the processes that one call of [`Syncs::of`] has started, and of their children.
 #[derive(Default)]

@@ -11,6 +11,7 @@ use tempfile::{NamedTempFile, TempPath};
 
 use super::StorageError;
 use super::reserve::Reserve;
+use super::sync_group::SyncGroup;
 use crate::digest::{Digest, Hasher};
 use crate::private_file;
 
@@ -34,6 +35,13 @@ pub struct StagedFile {
     reserve: Option<Reserve>,
 }
 
+/// Complete files that are not on disk yet. Dropping this value removes them.
+#[derive(Default)]
+pub struct StagedGroup {
+    files: Vec<WrittenFile>,
+    unsynced: SyncGroup,
+}
+
 /// A file that is on disk and has no final name yet. Dropping this value removes the file.
 pub struct WrittenFile {
     path: TempPath,
@@ -52,18 +60,24 @@ impl StagingDirectory {
         self.reserve.get_or_init(|| reserve);
     }
 
-    /// Starts to write a file.
-    pub fn stage(&self) -> Result<StagedFile, StorageError> {
-        let directory = self.directory();
+    /// Creates the directory and its parent durably, unless this process has done so.
+    pub fn create(&self) -> Result<(), StorageError> {
         let mut exists = self.exists.lock();
         if !*exists {
+            let directory = self.directory();
             let created = private_file::make_directory(&self.parent);
             created
                 .and_then(|()| private_file::make_directory(&directory))
                 .map_err(StorageError::at(&directory))?;
             *exists = true;
         }
-        drop(exists);
+        Ok(())
+    }
+
+    /// Starts to write a file.
+    pub fn stage(&self) -> Result<StagedFile, StorageError> {
+        self.create()?;
+        let directory = self.directory();
         // A temporary file has mode 0600 from its creation.
         let file = NamedTempFile::new_in(&directory).map_err(StorageError::at(&directory))?;
         let reserve = self.reserve.get().cloned();
@@ -106,13 +120,28 @@ impl StagedFile {
 
     /// Returns when the bytes are on disk.
     pub fn finish(self) -> Result<WrittenFile, StorageError> {
-        let (file, path) = self.file.into_parts();
+        let mut group = StagedGroup::default();
+        group.push(self)?;
+        Ok(group.finish()?.remove(0))
+    }
+}
+
+impl StagedGroup {
+    /// Adds a file that was staged after the earlier ones.
+    pub fn push(&mut self, staged: StagedFile) -> Result<(), StorageError> {
+        let (file, path) = staged.file.into_parts();
         let at = StorageError::at(&path);
-        if file.metadata().map_err(at)?.len() != self.bytes {
+        if file.metadata().map_err(at)?.len() != staged.bytes {
             return Err(at(io::Error::other("some of its bytes were not written")));
         }
-        file.sync_all().map_err(at)?;
-        Ok(WrittenFile { path, digest: self.hasher.finish(), bytes: self.bytes })
+        self.unsynced.add_file(&path, file)?;
+        self.files.push(WrittenFile { path, digest: staged.hasher.finish(), bytes: staged.bytes });
+        Ok(())
+    }
+
+    /// Returns the files in their order, when all their bytes are on disk.
+    pub fn finish(self) -> Result<Vec<WrittenFile>, StorageError> {
+        self.unsynced.sync().map(|()| self.files)
     }
 }
 

@@ -9,7 +9,7 @@ use compute_interface::query;
 use tokio_util::io::ReaderStream;
 
 use super::changes::PIECE_BYTES;
-use crate::args::SendArguments;
+use crate::args::{FollowingBundle, SendArguments};
 use crate::base::time::millis;
 use crate::events::CourierEvent;
 use crate::routes::outbox::{OUTBOX_PATH, OutboxQuery, OutboxReply, headers_of};
@@ -17,12 +17,14 @@ use crate::routes::outbox::{OUTBOX_PATH, OutboxQuery, OutboxReply, headers_of};
 /// Uploads a bundle, and returns its receipt.
 pub async fn send(
     client: &NodeClient,
-    arguments: SendArguments,
+    arguments: &SendArguments,
+    described: FollowingBundle,
     bundle: FollowingFile,
 ) -> anyhow::Result<OutboxReply> {
-    let SendArguments { to, name, expires, file, .. } = arguments;
-    let to = to.context("--on needs --to")?;
-    let query = query::format(&OutboxQuery { to, name, expires_in_ms: expires.map(millis) })?;
+    let FollowingBundle { name, file, .. } = described;
+    let to = arguments.to.clone().context("--on needs --to")?;
+    let expires_in_ms = arguments.expires.map(millis);
+    let query = query::format(&OutboxQuery { to, name, expires_in_ms })?;
     let mut request = Request::post(format!("{OUTBOX_PATH}?{query}"));
     for (name, value) in headers_of(&file) {
         request = request.header(name, value);

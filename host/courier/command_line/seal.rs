@@ -5,7 +5,7 @@ use compute_interface::event_stream::FollowingFile;
 
 use super::CourierNode;
 use crate::SendError;
-use crate::args::SendArguments;
+use crate::args::{FollowingBundle, SendArguments};
 use crate::key::PublicKey;
 use crate::sealed::{SEALED_NAME, seal};
 
@@ -38,7 +38,7 @@ impl Seal {
     pub fn around(
         &self,
         file: FollowingFile,
-        request: &mut SendArguments,
+        request: &mut FollowingBundle,
     ) -> anyhow::Result<FollowingFile> {
         let name = std::mem::replace(&mut request.name, SEALED_NAME.parse().ok());
         let sealed = seal(file, name.as_ref(), &self.to)?;

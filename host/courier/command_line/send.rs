@@ -1,12 +1,13 @@
-//! `courier send`: checks all arguments, and then gives one bundle after the other to the carrier.
+//! `courier send`: checks all arguments, and then gives the bundles to the carrier, in their order.
 
 mod incremental;
+mod small_files;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::Pin;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use compute_folders::stamp::{ChangedWhileRead, RETRY_PAUSES};
 use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
 use compute_interface::event_stream::FollowingFile;
@@ -18,10 +19,10 @@ use super::seal::{Seal, check_word_after_seal};
 use super::sender::sender_in;
 use super::source::{BundleSource, SourceReading, cannot_read, check_names, folders_of, is_stdin};
 use super::{CourierNode, NO_REPLY, remote};
-use crate::args::{CourierCommand, SendArguments};
+use crate::args::{AcceptRequest, CourierCommand, FollowingBundle, SendArguments};
 use crate::base::node_files::NodeFiles;
 use crate::base::process;
-use crate::events::{CourierEvent, listed};
+use crate::events::listed;
 use crate::routes::delegated::copy_of;
 use crate::routes::outbox::OutboxReply;
 use crate::send::{SendError, SentFile};
@@ -121,18 +122,13 @@ struct SendSession<'a> {
 impl SendSession<'_> {
     fn send_all(&mut self, sources: &[BundleSource]) {
         let mut unsent = Vec::new();
-        let mut rest = sources.iter();
-        while let Some(source) = rest.next() {
-            let sent = match self.arguments.incremental {
-                true => self.send_increments(source),
-                false => self.send_with_retries(source),
-            };
-            let Err(failure) = sent else { continue };
+        let mut rest = sources;
+        while !rest.is_empty() {
+            let Err(failure) = self.send_next(&mut rest) else { continue };
             self.report.failed(&failure);
-            unsent.push(source.path.clone());
-            if !matches!(failure, NotSent::File(_)) {
-                unsent.extend(rest.by_ref().map(|source| source.path.clone()));
-            }
+            let count = if matches!(failure, NotSent::File(_)) { 1 } else { rest.len() };
+            unsent.extend(rest[..count].iter().map(|source| source.path.clone()));
+            rest = &rest[count..];
         }
         self.report.print_notes();
         if unsent.is_empty() {
@@ -144,6 +140,21 @@ impl SendSession<'_> {
             let summary = format!("sent {sent} of {all} files; not sent: {}", listed(&unsent));
             print_error("error", &summary);
         }
+    }
+
+    /// Sends one or more of the first sources, and removes them. A failure belongs to the first one
+    /// that stays.
+    fn send_next(&mut self, rest: &mut &[BundleSource]) -> Result<(), NotSent> {
+        let small = self.read_small_files(rest).map_err(NotSent::Carrier)?;
+        if !small.is_empty() {
+            return self.send_small_files(small, rest);
+        }
+        match self.arguments.incremental {
+            true => self.send_increments(&rest[0])?,
+            false => self.send_with_retries(&rest[0])?,
+        }
+        *rest = &rest[1..];
+        Ok(())
     }
 
     fn send_with_retries(&mut self, source: &BundleSource) -> Result<(), NotSent> {
@@ -174,30 +185,29 @@ impl SendSession<'_> {
         &mut self,
         source: &BundleSource,
         file: SentFile,
-        mut bundle: FollowingFile,
+        bundle: FollowingFile,
     ) -> Result<(), NotSent> {
-        let file = SentFile { again: self.arguments.again, ..file };
-        let mut request =
-            SendArguments { name: source.name.clone(), file, ..self.arguments.clone() };
-        if let Some(seal) = &self.seal {
-            bundle = seal.around(bundle, &mut request).map_err(NotSent::Carrier)?;
-        }
+        let (described, mut bundle) =
+            self.describe(source, file, bundle).map_err(NotSent::Carrier)?;
         if source.is_pipe() {
             bundle = self.read_pipe(bundle).map_err(NotSent::Carrier)?;
         }
-        let reply = self.upload(request.clone(), bundle).map_err(|mut error| {
-            if self.report.is_list {
-                error = error.context(format!("cannot send `{}`", source.path.display()));
-            }
-            match error.downcast_ref() {
-                Some(
-                    ApiError::Failed { code, .. } | ApiError::Refused(ReceivedProblem { code, .. }),
-                ) if code == "too_large" => NotSent::File(error),
-                _ => NotSent::Carrier(error),
-            }
-        })?;
-        self.report.sent(source, &request, &reply.ok_or(NotSent::Interrupted)?);
-        Ok(())
+        self.upload(&mut std::slice::from_ref(source), vec![described], bundle)
+    }
+
+    /// Returns what the carrier is told about a bundle, and the bytes that it gets.
+    fn describe(
+        &self,
+        source: &BundleSource,
+        file: SentFile,
+        mut bundle: FollowingFile,
+    ) -> anyhow::Result<(FollowingBundle, FollowingFile)> {
+        let file = SentFile { again: self.arguments.again, ..file };
+        let mut described = FollowingBundle { name: source.name.clone(), file, bytes: None };
+        if let Some(seal) = &self.seal {
+            bundle = seal.around(bundle, &mut described)?;
+        }
+        Ok((described, bundle))
     }
 
     /// Reads a pipe to its end before this process opens the store. Otherwise other commands would
@@ -213,23 +223,52 @@ impl SendSession<'_> {
         Ok(Box::new(tokio::fs::File::from_std(copy)))
     }
 
-    /// Returns `None` after a signal.
+    /// Uploads the `bundles` of the first sources. Reports and removes each that gets a receipt.
     fn upload(
         &mut self,
-        request: SendArguments,
-        bundle: FollowingFile,
-    ) -> anyhow::Result<Option<OutboxReply>> {
-        let BlockingClient { runtime, client } = opened(&mut self.carrier, self.node, &request)?;
-        if request.on.is_some() {
-            return runtime.block_on(remote::send(client, request, bundle)).map(Some);
-        }
-        let request = CourierCommand::Send(Box::new(request));
-        runtime.block_on(async {
-            tokio::select! {
-                biased;
-                () = &mut self.interrupted, if matches!(client, NodeClient::Socket(_)) => Ok(None),
-                sent = send_to_own_node(client, request, bundle) => Ok(Some(sent?.into())),
+        rest: &mut &[BundleSource],
+        mut bundles: Vec<FollowingBundle>,
+        bytes: FollowingFile,
+    ) -> Result<(), NotSent> {
+        let Self { node, arguments, carrier, interrupted, report, .. } = self;
+        let mut unanswered = bundles.len();
+        let mut on_reply = |reply: OutboxReply| {
+            if let Some(source) = rest.split_off_first() {
+                report.sent(source, arguments, &reply);
+                unanswered = unanswered.saturating_sub(1);
             }
+        };
+        let upload = || {
+            let BlockingClient { runtime, client } = opened(carrier, node, arguments)?;
+            if arguments.on.is_some() {
+                let sent = remote::send(client, arguments, bundles.remove(0), bytes);
+                return runtime.block_on(sent).map(on_reply).map(|()| false);
+            }
+            let SendArguments { sender, to, expires, .. } = arguments.clone();
+            let request = CourierCommand::Accept(AcceptRequest { sender, to, expires, bundles });
+            let follow = client.follow(&request, bytes, |event| on_reply(event.into()));
+            runtime.block_on(async {
+                tokio::select! {
+                    biased;
+                    () = interrupted, if matches!(client, NodeClient::Socket(_)) => Ok(true),
+                    followed = follow => Ok(followed.map(|()| false)?),
+                }
+            })
+        };
+        let mut error = match upload() {
+            _ if unanswered == 0 => return Ok(()),
+            Ok(true) => return Err(NotSent::Interrupted),
+            Ok(false) => anyhow!(NO_REPLY),
+            Err(error) => error,
+        };
+        if report.is_list {
+            error = error.context(format!("cannot send `{}`", rest[0].path.display()));
+        }
+        Err(match error.downcast_ref() {
+            Some(
+                ApiError::Failed { code, .. } | ApiError::Refused(ReceivedProblem { code, .. }),
+            ) if code == "too_large" => NotSent::File(error),
+            _ => NotSent::Carrier(error),
         })
     }
 }
@@ -244,14 +283,4 @@ fn opened<'a>(
         (closed, Some(on)) => closed.insert(BlockingClient::remote(&node.state, on)?),
         (closed, None) => closed.insert((node.open)()?),
     })
-}
-
-async fn send_to_own_node(
-    client: &NodeClient,
-    request: CourierCommand,
-    bundle: FollowingFile,
-) -> anyhow::Result<CourierEvent> {
-    let mut sent = None;
-    client.follow(&request, bundle, |event| sent = Some(event)).await?;
-    sent.context(NO_REPLY)
 }

@@ -112,6 +112,10 @@ impl BundleSource {
         matches!(self.kind, BundleSourceKind::Pipe)
     }
 
+    pub const fn is_file(&self) -> bool {
+        matches!(self.kind, BundleSourceKind::File)
+    }
+
     /// Opens the file, or packs the folder into a temporary file.
     pub fn read(
         &self,

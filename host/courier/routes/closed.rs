@@ -25,7 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::block_in_place;
 
 use super::delegated::DelegatedCommand;
-use super::owner::{command_failure, execute_for_client};
+use super::owner::{command_failure, execute_for_client, send_event};
 use crate::args::CourierCommand;
 use crate::commands::{INTERRUPTED, execute};
 use crate::events::CourierEvent;
@@ -61,7 +61,7 @@ impl ClosedCourier {
     async fn respond(self: Arc<Self>, request: Request) -> Response {
         let cache = self.cache.clone();
         let work = |request, bundle, events: mpsc::Sender<CourierEvent>| async move {
-            let reply = |event| block_in_place(|| drop(events.blocking_send(event)));
+            let reply = |event| send_event(&events, event);
             self.execute(request, bundle, reply).await.map_err(command_failure)
         };
         event_stream::respond(request, work).await.map(|body| read_ahead(body, &cache, ()))

@@ -28,7 +28,7 @@ pub struct DelegatedCommand<'a, R> {
     directory: &'a Path,
     cache: &'a Path,
     reply: R,
-    /// The copy of the bundle of `send`.
+    /// The copy of the bundles of `send`.
     copy: Option<std::fs::File>,
     has_replied: bool,
     /// The work of the earlier attempts of a flush.
@@ -54,7 +54,7 @@ impl<'a, R: Fn(CourierEvent)> DelegatedCommand<'a, R> {
         request: &mut CourierCommand,
         bundle: &mut FollowingFile,
     ) -> anyhow::Result<bool> {
-        if self.copy.is_none() && matches!(request, CourierCommand::Send(_)) {
+        if self.copy.is_none() && matches!(request, CourierCommand::Accept(_)) {
             self.copy = Some(copy_of(&mut *bundle, self.cache).await?);
         }
         let start = Instant::now();

@@ -11,7 +11,7 @@ use axum::routing::post;
 use compute_interface::client::ApiError;
 use compute_interface::event_stream::{self, Failure, FollowingFile, LongOperation};
 use compute_interface::log::Routes as _;
-use tokio::sync::mpsc;
+use tokio::sync::mpsc::{self, error::TrySendError};
 use tokio::task::block_in_place;
 
 use super::super::args::CourierCommand;
@@ -57,7 +57,7 @@ pub async fn execute_for_client(
     let reply = |event| match event {
         // The bundles of others do not wait for this client.
         CourierEvent::Flush(_) => drop(events.try_send(event)),
-        event => block_in_place(|| drop(events.blocking_send(event))),
+        event => send_event(&events, event),
     };
     let interrupted = async {
         tokio::select! {
@@ -66,6 +66,13 @@ pub async fn execute_for_client(
         }
     };
     execute(courier, request, bundle, reply, interrupted).await.map_err(command_failure)
+}
+
+/// Waits for room in the channel. Only that wait moves the other tasks to another thread.
+pub fn send_event(events: &mpsc::Sender<CourierEvent>, event: CourierEvent) {
+    if let Err(TrySendError::Full(event)) = events.try_send(event) {
+        block_in_place(|| drop(events.blocking_send(event)));
+    }
 }
 
 /// `send` goes on with its other files after one that is too large.

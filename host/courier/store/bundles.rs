@@ -12,11 +12,13 @@
 mod sidecar;
 
 use std::collections::BTreeSet;
-use std::fs::{File, OpenOptions};
-use std::path::{Path, PathBuf};
+use std::fs::{DirBuilder, File, OpenOptions};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
+use self::sidecar::SidecarAppends;
 pub use self::sidecar::SidecarRecords;
 use super::CourierStoreError;
 use crate::base::private_file;
@@ -63,18 +65,21 @@ impl BundleFiles {
         self.staging.set_reserve(reserve);
     }
 
-    /// Gives the bundle its name and appends `record`, of 1 to [`RECORD_BYTES_MAX`] bytes, to its
-    /// sidecar, durably. A file with the same name is replaced, which repairs a damaged bundle.
+    /// Gives each bundle its name and appends its record, of 1 to [`RECORD_BYTES_MAX`] bytes, to
+    /// its sidecar, durably. A file with the same name is replaced, which repairs a damaged bundle.
     ///
     /// [`RECORD_BYTES_MAX`]: sidecar::RECORD_BYTES_MAX
-    pub fn store(&self, finished: WrittenFile, record: &[u8]) -> Result<Blob, CourierStoreError> {
-        let blob = blob_of(&finished);
-        let path = self.path(&blob.blake3);
-        let _appending = self.shard(&blob.blake3)?;
-        finished.rename(&path)?;
-        let sidecar = self.sidecar_path(&blob.blake3);
-        sidecar::append(sidecar::Names::All, &sidecar, &blob.blake3, record)?;
-        Ok(blob)
+    pub fn store(&self, bundles: Vec<(WrittenFile, Vec<u8>)>) -> Result<(), CourierStoreError> {
+        let digests = Vec::from_iter(bundles.iter().map(|(bundle, _)| bundle.digest()));
+        self.append_in_shards(&digests, |appends| {
+            for (bundle, record) in bundles {
+                let (digest, path) = (bundle.digest(), self.path(&bundle.digest()));
+                bundle.rename(&path)?;
+                appends.unsynced.add_name(&path);
+                appends.append(&self.sidecar_path(&digest), &digest, &record)?;
+            }
+            Ok(())
+        })
     }
 
     /// Removes the staged files of a process that died. Returns their number. Must be called before
@@ -85,8 +90,8 @@ impl BundleFiles {
 
     /// Appends `record`, of 1 to [`RECORD_BYTES_MAX`] bytes, to the bundle's sidecar, durably.
     pub fn append_record(&self, digest: &Digest, record: &[u8]) -> Result<(), CourierStoreError> {
-        let _appending = self.shard(digest)?;
-        sidecar::append(sidecar::Names::Own, &self.sidecar_path(digest), digest, record)
+        let path = self.sidecar_path(digest);
+        self.append_in_shards(&[*digest], |appends| appends.append(&path, digest, record))
     }
 
     /// Returns the records of the bundle's sidecar.
@@ -109,7 +114,7 @@ impl BundleFiles {
     /// Removes the bundle and its sidecar. Missing files are no error. A system crash can restore
     /// them without harm: [`BundleFiles::all`] finds them, and nothing refers to them.
     pub fn remove(&self, digest: &Digest) -> Result<(), CourierStoreError> {
-        let _appending = self.shard_lock(digest).lock();
+        let _appending = self.shards[usize::from(digest.as_bytes()[0])].lock();
         // The sidecar is removed first: a bundle without a sidecar is useless, but a sidecar
         // without its bundle would mean a loss.
         for path in [self.sidecar_path(digest), self.path(digest)] {
@@ -179,26 +184,29 @@ impl BundleFiles {
         self.directory.join(&hex[..2]).join(format!("{hex}.{extension}"))
     }
 
-    const fn shard_lock(&self, digest: &Digest) -> &Mutex<bool> {
-        &self.shards[digest.as_bytes()[0] as usize]
-    }
-
-    /// Returns the shard's lock. The shard's directory is then on disk.
-    fn shard(&self, digest: &Digest) -> Result<MutexGuard<'_, bool>, CourierStoreError> {
-        let mut exists = self.shard_lock(digest).lock();
-        let path = self.path(digest);
-        self.create(path.parent().unwrap_or(&self.directory), &mut exists)?;
-        Ok(exists)
-    }
-
-    /// Creates a directory in this one when the process first needs it.
-    fn create(&self, directory: &Path, exists: &mut bool) -> Result<(), CourierStoreError> {
-        if !*exists {
-            let created = private_file::make_directory(&self.directory);
-            created
-                .and_then(|()| private_file::make_directory(directory))
-                .map_err(CourierStoreError::at(directory))?;
-            *exists = true;
+    /// Locks and creates the shards of `digests`, and makes the work of `append` durable.
+    fn append_in_shards(
+        &self,
+        digests: &[Digest],
+        append: impl FnOnce(&mut SidecarAppends) -> Result<(), CourierStoreError>,
+    ) -> Result<(), CourierStoreError> {
+        // All callers lock in this order.
+        let shards = BTreeSet::from_iter(digests.iter().map(|digest| digest.as_bytes()[0]));
+        let mut locks =
+            Vec::from_iter(shards.iter().map(|it| self.shards[usize::from(*it)].lock()));
+        let mut appends = SidecarAppends::default();
+        for (shard, _) in shards.iter().zip(&locks).filter(|(_, is_on_disk)| !***is_on_disk) {
+            self.staging.create()?;
+            let directory = self.directory.join(format!("{shard:02x}"));
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
+            created.map_err(CourierStoreError::at(&directory))?;
+            // Also if it exists: its creator may have died before the sync.
+            appends.unsynced.add_name(&directory);
+        }
+        append(&mut appends)?;
+        appends.commit()?;
+        for is_on_disk in &mut locks {
+            **is_on_disk = true;
         }
         Ok(())
     }

@@ -75,7 +75,8 @@ impl CourierStore {
             self.flush()?;
             return Ok((first, false));
         }
-        self.received.store(bundle, &SidecarRecord::Received(received.clone()).to_record())?;
+        self.received
+            .store(vec![(bundle, SidecarRecord::Received(received.clone()).to_record())])?;
         self.change(|change| {
             if let Some(first) = change.get(&key)? {
                 return Ok((first, false));
@@ -175,7 +176,7 @@ impl CourierStore {
             return Ok(());
         };
         let plain = Received { bundle: blob_of(&content), name: Some(name), ..sealed.clone() };
-        self.received.store(content, &SidecarRecord::Received(plain.clone()).to_record())?;
+        self.received.store(vec![(content, SidecarRecord::Received(plain.clone()).to_record())])?;
         self.change(|change| change.replace_received(carrier, id, &sealed, &plain))?;
         if !self.database.any_but(&keys::deliveries_of(&sealed.bundle.blake3), &[])? {
             self.received.remove(&sealed.bundle.blake3)?;

@@ -23,6 +23,14 @@ pub struct BreakerRecord {
     pub not_before_ms: u64,
 }
 
+/// A receipt, and the bytes of its bundle.
+pub struct Submission<'a> {
+    pub bundle: WrittenFile,
+    pub receipt: &'a Receipt,
+    /// The acknowledged receipt that this one repeats.
+    pub repeated: Option<ReceiptId>,
+}
+
 /// Result of a submission.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SubmitResult {
@@ -47,28 +55,47 @@ pub struct FailedAttempt {
 }
 
 impl CourierStore {
-    /// Adds a receipt and its bundle's bytes. Returns when both are on disk. The receipt may repeat
-    /// an acknowledged one.
+    /// Adds one receipt, as [`CourierStore::submit_all`] does.
     pub fn submit(
         &self,
         bundle: WrittenFile,
         receipt: &Receipt,
         repeated: Option<ReceiptId>,
     ) -> Result<SubmitResult, CourierStoreError> {
+        Ok(self.submit_all(vec![Submission { bundle, receipt, repeated }])?.remove(0))
+    }
+
+    /// Adds receipts and their bundles. Returns the result of each when all are on disk.
+    pub fn submit_all(
+        &self,
+        submissions: Vec<Submission<'_>>,
+    ) -> Result<Vec<SubmitResult>, CourierStoreError> {
         let _no_gc = self.bundle_gc.read();
-        if let Some(known) = self.known(&receipt.id)? {
-            if let SubmitResult::Known(dead) = &known
-                && (dead.state == ReceiptState::Dead && dead.bundle == receipt.bundle)
-            {
+        let (mut bundles, mut receipts) = (Vec::new(), Vec::new());
+        for Submission { bundle, receipt, repeated } in submissions {
+            let known = self.known(&receipt.id)?;
+            let listed = match &known {
+                None => Some(receipt),
                 // Its own copy may be damaged.
-                self.bundles.store(bundle, &SidecarRecord::Submitted(*dead.clone()).to_record())?;
+                Some(SubmitResult::Known(dead))
+                    if dead.state == ReceiptState::Dead && dead.bundle == receipt.bundle =>
+                {
+                    Some(&**dead)
+                }
+                Some(_) => None,
+            };
+            if let Some(listed) = listed {
+                bundles.push((bundle, SidecarRecord::Submitted(listed.clone()).to_record()));
             }
-            // The known receipt may not be on disk yet.
-            self.flush()?;
-            return Ok(known);
+            receipts.push((receipt, repeated, known));
         }
-        self.bundles.store(bundle, &SidecarRecord::Submitted(receipt.clone()).to_record())?;
-        self.change(|change| {
+        self.bundles.store(bundles)?;
+        self.change_each(receipts, |change, submission| {
+            let (receipt, repeated, known) = submission;
+            // A known receipt waits for the sync too, because it may not be on disk yet.
+            if let Some(known) = known {
+                return Ok(known);
+            }
             // No segment of the archive is sealed meanwhile, because the lock is held. So a receipt
             // that was credited since is in the ledger.
             if let Some(known) = change.get::<Receipt>(&keys::receipt(&receipt.id))? {

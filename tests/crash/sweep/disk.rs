@@ -19,6 +19,7 @@ const CALLS: &[(c_long, &str, usize)] = &[
     (libc::SYS_copy_file_range, "write", 2),
     (libc::SYS_fsync, "sync", 0),
     (libc::SYS_fdatasync, "sync", 0),
+    (libc::SYS_syncfs, "sync", 0),
     (libc::SYS_sync_file_range, "sync", 0),
     #[cfg(target_arch = "x86_64")]
     (libc::SYS_rename, "rename", 1),

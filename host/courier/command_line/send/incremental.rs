@@ -10,7 +10,7 @@ use compute_interface::client::{BlockingClient, runtime};
 use compute_interface::exclude::{UNREADABLE_REMEDY, is_system_file};
 use compute_interface::terminal::{ExitStatus, print_error};
 
-use super::{SendSession, opened, send_to_own_node};
+use super::{SendSession, opened};
 use crate::SendError;
 use crate::args::CourierCommand;
 use crate::command_line::catalogs::{CatalogFiles, SendMark};
@@ -138,10 +138,9 @@ impl SendSession<'_> {
         let catalog = files.open_catalog()?;
         let (name, expires) = (name.clone(), self.arguments.expires);
         let request = CourierCommand::BeginFolder { name, to, expires };
-        let begun = send_to_own_node(client, request, Box::new(tokio::io::empty()));
-        let CourierEvent::FolderBegun { mut folder } = runtime.block_on(begun)? else {
-            bail!(NO_REPLY)
-        };
+        let mut begun = None;
+        runtime.block_on(client.follow(&request, tokio::io::empty(), |it| begun = Some(it)))?;
+        let Some(CourierEvent::FolderBegun { mut folder }) = begun else { bail!(NO_REPLY) };
         if self.arguments.again {
             folder.set_stale();
         }

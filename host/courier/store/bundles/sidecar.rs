@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use crate::base::private_file;
 use crate::digest::Digest;
-use crate::storage::{LogRecord, RecordIter, RecordLog};
+use crate::storage::{LogRecord, RecordIter, RecordLog, SyncGroup};
 use crate::store::CourierStoreError;
 
 const DOMAIN: &str = "compute-host courier side file v1";
@@ -64,64 +64,73 @@ impl Iterator for SidecarRecords {
     }
 }
 
-/// Directory entries that must be durable together with a record.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Names {
-    /// The sidecar's entry.
-    Own,
-    /// All entries of its directory: the bundle has just got its name.
-    All,
+/// Records that are appended to sidecars, and become durable together. Dropping this value takes
+/// them back. Nobody else may append to these sidecars meanwhile.
+#[derive(Default)]
+pub(super) struct SidecarAppends {
+    pub unsynced: SyncGroup,
+    /// Each sidecar, with its end before the append.
+    former_ends: Vec<(PathBuf, u64)>,
 }
 
-/// Appends `record` to the sidecar at `path`, durably. Callers must not append to one file
-/// concurrently.
-pub(super) fn append(
-    names: Names,
-    path: &Path,
-    digest: &Digest,
-    record: &[u8],
-) -> Result<(), CourierStoreError> {
-    if !(1..=RECORD_BYTES_MAX).contains(&record.len()) {
-        return Err(CourierStoreError::RecordLength {
-            path: path.to_owned(),
-            bytes: record.len(),
-            max: RECORD_BYTES_MAX,
-        });
+impl SidecarAppends {
+    pub fn append(
+        &mut self,
+        path: &Path,
+        digest: &Digest,
+        record: &[u8],
+    ) -> Result<(), CourierStoreError> {
+        if !(1..=RECORD_BYTES_MAX).contains(&record.len()) {
+            return Err(CourierStoreError::RecordLength {
+                path: path.to_owned(),
+                bytes: record.len(),
+                max: RECORD_BYTES_MAX,
+            });
+        }
+        let (at, framing) = (CourierStoreError::at(path), framing(digest));
+        let options = &mut OpenOptions::new();
+        let file =
+            private_file::open(path, options.read(true).write(true).create(true)).map_err(at)?;
+        let len = file.metadata().map_err(at)?.len();
+        let end = append_at(&framing, &file, len).map_err(at)?;
+        self.former_ends.push((path.to_owned(), end));
+        if len > end {
+            file.set_len(end).map_err(at)?;
+        }
+        let mut bytes = Vec::with_capacity(RecordLog::bytes(record.len()));
+        framing.write(end, record, &mut bytes);
+        file.write_all_at(&bytes, end).map_err(at)?;
+        if end == 0 {
+            self.unsynced.add_name(path);
+        }
+        Ok(self.unsynced.add_file(path, file)?)
     }
-    let at = CourierStoreError::at(path);
-    let options = &mut OpenOptions::new();
-    let file = private_file::open(path, options.read(true).write(true).create(true)).map_err(at)?;
-    let framing = framing(digest);
-    let end = append_at(&framing, &file).map_err(at)?;
-    let appended = write_record(&file, end, &framing, record).and_then(|()| match names {
-        Names::Own if end > 0 => Ok(()),
-        // Synced last: a file system that commits its journal for the record writes the names with
-        // it, and then this sync costs nothing.
-        Names::Own | Names::All => private_file::sync_directory_of(path),
-    });
-    if appended.is_err() {
-        // After an error, the record must not be in the file. If this cleanup fails too, the next
-        // append truncates the file.
-        let _ = if end == 0 { std::fs::remove_file(path) } else { file.set_len(end) };
+
+    /// Returns when all records are on disk.
+    pub fn commit(mut self) -> Result<(), CourierStoreError> {
+        std::mem::take(&mut self.unsynced).sync()?;
+        self.former_ends.clear();
+        Ok(())
     }
-    appended.map_err(at)
 }
 
-fn write_record(file: &File, end: u64, framing: &RecordLog, record: &[u8]) -> io::Result<()> {
-    if file.metadata()?.len() > end {
-        file.set_len(end)?;
+impl Drop for SidecarAppends {
+    fn drop(&mut self) {
+        for (path, end) in self.former_ends.iter().rev() {
+            // If this fails too, the next append truncates a torn record.
+            let _ = match *end {
+                0 => std::fs::remove_file(path),
+                end => private_file::open(path, OpenOptions::new().write(true))
+                    .and_then(|file| file.set_len(end)),
+            };
+        }
     }
-    let mut bytes = Vec::with_capacity(RecordLog::bytes(record.len()));
-    framing.write(end, record, &mut bytes);
-    file.write_all_at(&bytes, end)?;
-    file.sync_data()
 }
 
 /// Returns the offset of the next record: the end of the last valid one. A process that died during
 /// an append leaves less than one record after that. More bytes than that are another kind of
 /// damage, and stay in the file for inspection.
-fn append_at(framing: &RecordLog, file: &File) -> io::Result<u64> {
-    let len = file.metadata()?.len();
+fn append_at(framing: &RecordLog, file: &File, len: u64) -> io::Result<u64> {
     let torn_max = framing.bytes_max() as u64;
     let from = len.saturating_sub(2 * torn_max);
     let mut tail = vec![0; (len - from) as usize];
@@ -154,7 +163,9 @@ mod tests {
         }
 
         fn append_record(&self, record: &[u8]) {
-            append(Names::Own, &self.path(), &self.digest, record).unwrap();
+            let mut appends = SidecarAppends::default();
+            appends.append(&self.path(), &self.digest, record).unwrap();
+            appends.commit().unwrap();
         }
 
         /// Returns all records, and the number of invalid bytes.
@@ -224,8 +235,9 @@ mod tests {
     fn a_record_has_1_to_4096_bytes() {
         let sidecar = TestSidecar::new();
         for wrong in [0, RECORD_BYTES_MAX + 1] {
+            let mut appends = SidecarAppends::default();
             let error =
-                append(Names::Own, &sidecar.path(), &sidecar.digest, &vec![7; wrong]).unwrap_err();
+                appends.append(&sidecar.path(), &sidecar.digest, &vec![7; wrong]).unwrap_err();
             assert!(
                 matches!(error, CourierStoreError::RecordLength { bytes, .. } if bytes == wrong),
                 "{error}"

@@ -1,4 +1,5 @@
 use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use super::*;
@@ -19,7 +20,8 @@ fn staged(files: &BundleFiles, bytes: &[u8]) -> StagedFile {
 const FIRST: &[u8] = b"first";
 
 fn stored(files: &BundleFiles, bytes: &[u8]) -> Digest {
-    files.store(staged(files, bytes).finish().unwrap(), FIRST).unwrap().blake3
+    files.store(vec![(staged(files, bytes).finish().unwrap(), FIRST.to_vec())]).unwrap();
+    Digest::of(bytes)
 }
 
 fn records(files: &BundleFiles, digest: &Digest) -> Vec<Vec<u8>> {
@@ -47,7 +49,7 @@ fn a_bundle_file_is_named_by_its_digest_and_private() {
     let blob = blob_of(&finished);
     assert_eq!(blob, Blob { blake3: Digest::of(b"bundle"), bytes: 6 });
     assert!(files.open(&blob.blake3).unwrap().is_none(), "a staged bundle has no name");
-    assert_eq!(files.store(finished, FIRST).unwrap(), blob);
+    files.store(vec![(finished, FIRST.to_vec())]).unwrap();
     assert_eq!(records(&files, &blob.blake3), [FIRST]);
 
     let hex = blob.blake3.to_string();
@@ -63,12 +65,16 @@ fn a_bundle_file_is_named_by_its_digest_and_private() {
 }
 
 #[test]
-fn an_error_names_the_bundle_and_leaves_nothing_staged() {
+fn an_error_names_the_bundle_and_takes_back_its_group() {
     let (_directory, files) = bundle_files();
-    let digest = Digest::of(b"bundle");
+    let (digest, earlier) = (Digest::of(b"bundle"), stored(&files, b"earlier"));
     std::fs::create_dir_all(files.path(&digest).join("occupied")).unwrap();
-    let error = files.store(staged(&files, b"bundle").finish().unwrap(), FIRST).unwrap_err();
+    let group = ["earlier", "new", "new", "earlier", "new", "bundle", "later"]
+        .map(|bytes| (staged(&files, bytes.as_bytes()).finish().unwrap(), b"second".to_vec()));
+    let error = files.store(group.into()).unwrap_err();
     assert!(error.to_string().contains(files.path(&digest).to_str().unwrap()), "{error}");
+    assert_eq!(records(&files, &earlier), [FIRST]);
+    assert!(!files.sidecar_path(&Digest::of(b"new")).exists());
     assert_eq!(staged_count(&files), 0);
     assert!(files.open(&digest).is_err(), "a directory is not a bundle");
 }
