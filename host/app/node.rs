@@ -21,7 +21,7 @@ use std::time::{Duration, SystemTime};
 use compute_agents::Runtimes;
 use compute_base::digest::Digest;
 use compute_base::key::{KeyError, Keyring, Signer};
-use compute_base::storage::{Reserve, StorageError, if_exists};
+use compute_base::storage::{RecordCheck, Reserve, StorageError, if_exists};
 use compute_base::time::system_clock;
 use compute_courier::{Courier, CourierError};
 use compute_interface::pools::ServicePools;
@@ -308,7 +308,8 @@ impl LockedDataDir {
             Duration::from_millis(defaults.allowance(workload).timeout_ms)
         };
         node.runner.set_market(market.clone(), Box::new(timeout_of));
-        let courier = open_courier(&directory, node.signer.clone(), &node.config)?;
+        let courier =
+            open_courier(&directory, node.signer.clone(), &node.config, RecordCheck::AtOpening)?;
         let queues = Queues::open(&directory, &node, capacity, cluster_jobs)?;
         queues.set_reserve(&node.reserve);
         courier.store().set_reserve(&node.reserve);
@@ -361,9 +362,11 @@ fn open_courier(
     directory: &DataDir,
     signer: Arc<Signer>,
     config: &Config,
+    check: RecordCheck,
 ) -> Result<Courier, NodeError> {
     let state = directory.state();
-    let mut courier = Courier::open(&state, signer, config.courier.clone(), system_clock)?;
+    let mut courier =
+        Courier::open_with(&state, signer, config.courier.clone(), system_clock, check)?;
     if let Some(inbox) = &config.courier.inbox {
         courier.set_inbox(directory.path().join(inbox), state, config.store.reserve_bytes);
     }

@@ -21,7 +21,7 @@ pub use self::database::shared::{
     DERIVED_KEYS, KeyOrder, RecordSchema, RecordTree, SharedDatabase, Transaction,
 };
 pub use self::database::{
-    Change, Database, DatabaseFiles, FormerLayout, KeyValue, WriteBatch, unused_path,
+    Change, Database, DatabaseFiles, FormerLayout, KeyValue, RecordCheck, WriteBatch, unused_path,
 };
 pub use self::group_commit::{AsyncGroupCommit, GroupCommit};
 pub use self::health::{DiskWatch, StoreHealth};

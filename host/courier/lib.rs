@@ -99,6 +99,7 @@ use self::wire::CourierFileId;
 use crate::base::line_file::{LineFile, LineFileError};
 use crate::base::time::Clock;
 use crate::key::{KeyName, Keyring, PublicKey, Signer};
+use crate::storage::RecordCheck;
 
 /// Continues a message about a missing destination.
 const FIRST_PEER: &str = ", because this node has no peer; run `node courier invite NAME` on the \
@@ -172,7 +173,17 @@ impl Courier {
         settings: Settings,
         clock: Clock,
     ) -> Result<Self, CourierError> {
-        let store = CourierStore::open(&directory_in(state))?;
+        Self::open_with(state, signer, settings, clock, RecordCheck::AtOpening)
+    }
+
+    pub fn open_with(
+        state: &Path,
+        signer: Arc<Signer>,
+        settings: Settings,
+        clock: Clock,
+        check: RecordCheck,
+    ) -> Result<Self, CourierError> {
+        let store = CourierStore::open_with(&directory_in(state), check)?;
         store.reindex()?;
         let peers_file = Peers::file_in(state);
         let peers = RwLock::new(Arc::new(peers_file.read()?));

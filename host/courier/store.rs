@@ -70,8 +70,8 @@ use self::tally::{LatestTally, ScrubCursor};
 pub(crate) use self::unpublished::UnpublishedBundle;
 use crate::base::private_file;
 use crate::storage::{
-    self, Change, Database, FormerLayout, NotARecord, Reserve, StagedFile, StorageError,
-    StoreHealth, WriteBatch,
+    self, Change, Database, FormerLayout, NotARecord, RecordCheck, Reserve, StagedFile,
+    StorageError, StoreHealth, WriteBatch,
 };
 
 const FORMER: FormerLayout = FormerLayout { in_pieces: &[], changes: Some(keys::TALLY) };
@@ -151,14 +151,22 @@ impl CourierStore {
     /// Opens or creates the store in `directory`. No other process may have it open. A store that
     /// is damaged, or has lost data, is not opened: the error tells how to rebuild it.
     pub fn open(directory: &Path) -> Result<Self, CourierStoreError> {
-        Self::open_with(directory, &directory.join("queue"))
+        Self::open_with(directory, RecordCheck::AtOpening)
+    }
+
+    pub fn open_with(directory: &Path, check: RecordCheck) -> Result<Self, CourierStoreError> {
+        Self::open_at(directory, &directory.join("queue"), check)
     }
 
     /// Opens the store with the database at `queue`.
-    fn open_with(directory: &Path, queue: &Path) -> Result<Self, CourierStoreError> {
+    fn open_at(
+        directory: &Path,
+        queue: &Path,
+        check: RecordCheck,
+    ) -> Result<Self, CourierStoreError> {
         let io = |cause| StorageError::Io { path: directory.to_owned(), cause };
         private_file::make_directory(directory).map_err(io)?;
-        let database = Database::open(queue, FORMER).map_err(|error| match error {
+        let database = Database::open_with(queue, FORMER, check).map_err(|error| match error {
             StorageError::Failed { path, message } => CourierStoreError::Damaged { path, message },
             other => other.into(),
         })?;

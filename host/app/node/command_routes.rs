@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::{Extension, Router};
 use compute_agents::{AgentService, Runtimes};
-use compute_base::storage::{Reserve, StoreTurns};
+use compute_base::storage::{RecordCheck, Reserve, StoreTurns};
 use compute_base::time::system_clock;
 use compute_courier::{ClosedCourier, has_received};
 use compute_interface::in_turns::in_turns;
@@ -71,7 +71,8 @@ impl LockedDataDir {
                 return Ok(rotate()?);
             }
             let config = directory.complete_config()?;
-            open_courier(&directory, signer(&keyring)?, &config)?.rotate_key(rotate)
+            open_courier(&directory, signer(&keyring)?, &config, RecordCheck::OnUse)?
+                .rotate_key(rotate)
         });
         let routes = KeyService { keyring: self.keyring(), signer: None, guard }.owner_routes();
         routes.layer(Extension(Arc::new(self.lock)))
@@ -85,7 +86,8 @@ impl LockedDataDir {
         // The closure takes all of `self`, and so keeps the directory locked.
         let open = move || {
             let signer = signer(&self.keyring())?;
-            Ok(open_courier(&self.directory, signer, &self.directory.complete_config()?)?)
+            let config = self.directory.complete_config()?;
+            Ok(open_courier(&self.directory, signer, &config, RecordCheck::OnUse)?)
         };
         let courier = ClosedCourier {
             turns: directory.turns("courier"),

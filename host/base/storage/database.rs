@@ -9,6 +9,8 @@
 //! | `NAME/db`     | a stub, at which releases without a log stop           |
 
 mod batch;
+mod sled_file;
+mod pages;
 mod index;
 mod end;
 mod log;
@@ -28,11 +30,12 @@ use parking_lot::Mutex;
 pub use self::batch::WriteBatch;
 use self::end::{EndFile, LogEnd};
 pub use self::files::{DatabaseFiles, unused_path};
-use self::index::{KEYS_END, RecordIndex as _, SledIndex};
+use self::index::{RecordIndex as _, SledIndex};
 use self::log::{BatchLog, NewLog};
 pub use self::migration::FormerLayout;
 use self::range::RecordRange;
 use self::recovery::{LOSS_KEY, Recovered};
+use self::sled_file::KEYS_END;
 use super::group_commit::GroupCommit;
 use super::health::{DiskWatch, FirstFailure, StoreHealth};
 use super::{StorageError, reserve, warn};
@@ -43,13 +46,24 @@ const SLACK_BYTES: u64 = 1 << 20;
 
 pub type KeyValue = (sled::IVec, sled::IVec);
 
-/// The order of its locks is `end`, `writer`, `index`.
+/// The time at which the two copies of a database that had a clean end are checked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum RecordCheck {
+    /// Both are read in full, so that damage is repaired while the other copy is whole.
+    AtOpening,
+    /// Only the records in use are read. Damage there lets the log rebuild the index.
+    OnUse,
+}
+
+/// The order of its locks is `end`, `writer`, `index`, `log_of_unchecked`.
 pub struct Database {
     path: PathBuf,
     /// Locked while the log is synced or replaced.
     end: Mutex<EndFile>,
     writer: Mutex<LogWriter>,
     index: Mutex<SledIndex>,
+    /// The log as far as it is written, until the index has been read in full or rebuilt.
+    log_of_unchecked: Mutex<Option<BatchLog>>,
     flushed: Mutex<Change>,
     flushes: GroupCommit<()>,
     failure: FirstFailure,
@@ -77,14 +91,26 @@ impl Database {
     /// Opens, migrates or creates the database in the directory `path`. [`StorageError::Failed`]
     /// means that it is damaged beyond repair. The caller must look at [`Database::loss`].
     pub fn open(path: &Path, former: FormerLayout) -> Result<Self, StorageError> {
+        Self::open_with(path, former, RecordCheck::AtOpening)
+    }
+
+    pub fn open_with(
+        path: &Path,
+        former: FormerLayout,
+        check: RecordCheck,
+    ) -> Result<Self, StorageError> {
         let lock = DatabaseFiles(path).lock().map_err(of_store(path))?;
         let is_new = migration::prepare(path, former)?;
-        let Recovered { log, end, index, was_rebuilt } = Recovered::from_disk(path)?;
+        let unread = if check == RecordCheck::OnUse { Recovered::unread(path) } else { None };
+        let log_of_unchecked = Mutex::new(unread.as_ref().map(|unread| unread.log.clone()));
+        let Recovered { log, end, index, was_rebuilt } =
+            unread.map_or_else(|| Recovered::from_disk(path), Ok)?;
         Ok(Self {
             path: path.to_owned(),
             end: Mutex::new(end),
             writer: Mutex::new(LogWriter { log, latest: Change::default(), postponed_at: 0 }),
             index: Mutex::new(index),
+            log_of_unchecked,
             flushed: Mutex::default(),
             flushes: GroupCommit::default(),
             failure: FirstFailure::default(),
@@ -133,6 +159,7 @@ impl Database {
         let (mut end, mut writer) = (self.end.lock(), self.writer.lock());
         let mut index = self.index.lock();
         index.close();
+        *self.log_of_unchecked.lock() = None;
         let recovered = match Recovered::from_disk(&self.path) {
             Ok(recovered) => recovered,
             Err(error) => return self.failure.reset(Err(error)),
@@ -217,6 +244,9 @@ impl Database {
         let mut writer = self.writer.lock();
         self.check()?;
         self.on_disk(|| writer.log.append(&batch))?;
+        if let Some(log) = &mut *self.log_of_unchecked.lock() {
+            log.bytes = writer.log.bytes;
+        }
         self.in_index(|index| index.apply(&batch))?;
         writer.latest.number += 1;
         Ok(writer.latest)
@@ -300,6 +330,7 @@ impl Database {
             }
         };
         self.in_index(|index| index.confirm(new.contents))?;
+        *self.log_of_unchecked.lock() = None;
         writer.log = self.on_disk(|| new.install())?;
         writer.postponed_at = 0;
         let confirmed = self.end_of(&writer.log);
@@ -317,12 +348,20 @@ impl Database {
         log.end(self.index.lock().contents())
     }
 
+    /// `call` is repeated if it meets damage that the opening has not looked for.
     fn in_index<T>(
         &self,
-        call: impl FnOnce(&mut SledIndex) -> io::Result<T>,
+        call: impl Fn(&mut SledIndex) -> io::Result<T>,
     ) -> Result<T, StorageError> {
         let mut index = self.index.lock();
-        self.on_disk(|| call(&mut index))
+        self.on_disk(|| {
+            call(&mut index).or_else(|error| {
+                let log = self.log_of_unchecked.lock().take().ok_or(error)?;
+                recovery::repair_index(&self.path, &log, &mut index)?;
+                self.rebuilds.fetch_add(1, Ordering::Relaxed);
+                call(&mut index)
+            })
+        })
     }
 
     fn on_disk<T>(&self, call: impl FnOnce() -> io::Result<T>) -> Result<T, StorageError> {
@@ -339,6 +378,10 @@ impl Database {
 /// `postponed_at` is the length of the log at its last failed compaction.
 fn is_log_sparse(end: LogEnd, postponed_at: u64) -> bool {
     end.bytes > 2 * NewLog::bytes_for(end.contents).max(postponed_at) + SLACK_BYTES
+}
+
+fn warn_of_rebuilt_log(path: &Path) {
+    warn(format_args!("rebuilt the damaged log of `{}` from its index, in full", path.display()));
 }
 
 fn warn_of_loss(path: &Path, loss: &str, effect: &str) {

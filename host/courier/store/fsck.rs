@@ -14,7 +14,9 @@ use super::records::{Received, SidecarRecord};
 use super::tally::CourierTally;
 use super::{CourierChange, CourierStore, FORMER, keys, read};
 use crate::key::PublicKey;
-use crate::storage::{Database, DatabaseFiles, WriteBatch, decode, encode, if_exists, unused_path};
+use crate::storage::{
+    Database, DatabaseFiles, RecordCheck, WriteBatch, decode, encode, if_exists, unused_path,
+};
 use crate::wire::{Acknowledgement, Receipt, ReceiptId};
 
 /// Records per batch during a rebuild.
@@ -84,7 +86,7 @@ impl CourierStore {
         first.insert(keys::TALLY, encode(&tally));
         database.apply(first)?;
         drop(database);
-        let store = Self::open_with(directory, &unfinished)?;
+        let store = Self::open_at(directory, &unfinished, RecordCheck::AtOpening)?;
         store.restore_ledger()?;
         let receipts = store.restore(&store.bundles, report)?;
         let received = store.restore(&store.received, report)?;

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 
 use super::end::{EndFile, LogEnd};
-use super::index::wait_for_lock;
 use super::log::{BatchLog, generation_of};
 use super::of_store;
+use super::sled_file::wait_for_lock;
 use crate::private_file;
 use crate::storage::{StorageError, if_exists};
 

@@ -1,55 +1,31 @@
-//! `SledIndex`: the records in sled, which is trusted with nothing.
-//!
-//! After a failed write, sled can wait for ever in two cases (`pagecache/logger.rs`): if a batch or
-//! a second thread had reserved a place in its log, and if the write was that of a *blob*, its file
-//! for a long page. So it gets one call at a time, no batches, and only short values.
+//! `SledIndex`: the copy of a database's records that answers all queries.
 
-use std::fs::{self, File, TryLockError};
-use std::io;
+use std::fs;
+use std::io::{self, Write as _};
 use std::ops::Range;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use sled::IVec;
 
 use super::KeyValue;
 use super::batch::WriteBatch;
+use super::pages::{RecordPages, RootPage, ScanStart, damaged};
+use super::sled_file::{KEYS_END, SledFile, catching};
 use crate::digest::{Digest, Hasher};
-use crate::process::check_threads;
-use crate::storage::if_exists;
+use crate::private_file;
+use crate::storage::{decode, encode, if_exists};
 
-/// sled writes one segment at each opening. A page above a quarter of one would be a blob, and has
-/// up to 20 records, or the keys of 320.
-const SEGMENT_BYTES: usize = 256 << 10;
-
-/// A value of this length continues in a further piece.
-const PIECE_BYTES: usize = 2 << 10;
-
-/// The end of all keys, and the start of those of further pieces.
-pub const KEYS_END: &[u8] = &[u8::MAX];
-
-/// Cache size of sled. Its default of 1 GiB is meant for servers that do nothing else.
-const CACHE_BYTES: u64 = 8 << 20;
-
-/// Most bytes of changes for which sled has not been flushed. Its queue of writes has no limit.
-const UNFLUSHED_BYTES_MAX: usize = 4 << 20;
-
-/// sled's file is sparse above this multiple of its records and its cache.
+/// sled's file is sparse above this multiple of its records and some slack.
 const SPARSE_FACTOR: u64 = 8;
+const SLACK_BYTES: u64 = 8 << 20;
 
-/// Threads that sled starts for the first database of a process. It panics or hangs without them.
-const SLED_THREADS: usize = 8;
-static HAS_SLED_THREADS: AtomicBool = AtomicBool::new(false);
+/// A file that exists after a clean end, until the next opening. It has a [`ClosedIndex`], and was
+/// empty in the releases that kept each record as a value of sled.
+pub const CLOSED: &str = "closed";
 
-/// A file that exists after a clean end, until the next opening.
-const CLOSED: &str = "closed";
-
-/// A process that has just ended can hold this lock slightly longer than its other locks.
-const LOCK_ATTEMPTS: u32 = 100;
-const LOCK_RETRY: Duration = Duration::from_millis(10);
+/// Records per read of the whole index.
+const SCANNED_RECORDS: usize = 64;
 
 /// A summary of records that does not depend on their order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -60,6 +36,15 @@ pub struct RecordSum {
 }
 
 impl RecordSum {
+    pub fn of(records: AllRecords) -> io::Result<Self> {
+        let mut sum = Self::default();
+        for record in records {
+            let (key, value) = record?;
+            sum.count(1, &key, &value);
+        }
+        Ok(sum)
+    }
+
     /// Adds a record with the `sign` 1, and removes it with -1.
     pub fn count(&mut self, sign: i64, key: &[u8], value: &[u8]) {
         let mut hasher = Hasher::default();
@@ -71,8 +56,6 @@ impl RecordSum {
         self.bytes = self.bytes.wrapping_add_signed(sign * (key.len() + value.len()) as i64);
     }
 }
-
-pub type IndexRecords<'a> = &'a mut dyn DoubleEndedIterator<Item = io::Result<KeyValue>>;
 
 pub type AllRecords<'a> = &'a mut dyn Iterator<Item = io::Result<KeyValue>>;
 
@@ -97,34 +80,27 @@ pub trait RecordIndex: Sized {
 pub struct SledIndex {
     path: PathBuf,
     /// `None` after [`SledIndex::close`].
-    db: Option<sled::Db>,
+    pages: Option<RecordPages>,
     contents: RecordSum,
-    unflushed_bytes: usize,
     is_in_doubt: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+struct ClosedIndex {
+    contents: RecordSum,
+    root: RootPage,
 }
 
 impl RecordIndex for SledIndex {
     fn create(database: &Path) -> io::Result<Self> {
         let path = database.join("index");
         if_exists(fs::remove_dir_all(&path))?;
-        Self::at(path, RecordSum::default())
+        Self::at(path, ClosedIndex::default())
     }
 
-    /// The index must have been closed. sled can skip a segment in silence.
     fn open(database: &Path, contents: RecordSum) -> io::Result<Self> {
-        let path = database.join("index");
-        fs::remove_file(path.join(CLOSED))?;
-        // sled's threads can hold its lock for a moment after it was closed in this process.
-        wait_for_lock(File::options().write(true).open(path.join("db"))?)?.unlock()?;
-        let mut index = Self::at(path, contents)?;
-        let mut found = RecordSum::default();
-        index.scan(&[][..]..KEYS_END, |records| {
-            for pair in records {
-                let (key, value) = pair?;
-                found.count(1, &key, &value);
-            }
-            Ok(())
-        })?;
+        let mut index = Self::open_unread(database, contents)?;
+        let found = index.read_all(RecordSum::of)??;
         index.confirm(found).map(|()| index)
     }
 
@@ -134,79 +110,97 @@ impl RecordIndex for SledIndex {
 
     fn confirm(&mut self, found: RecordSum) -> io::Result<()> {
         let is_equal = found == self.contents;
-        let differs = || io::Error::other("its index differs from its log");
-        self.call(|_| is_equal.then_some(()).ok_or_else(differs))
+        self.call(|_| is_equal.then_some(()).ok_or_else(damaged))
     }
 
     fn apply(&mut self, batch: &WriteBatch) -> io::Result<()> {
-        for (key, value) in batch.changes() {
-            if let Some(former) = self.call(|db| replace(db, key, value))? {
+        // In this order, each page is read and written once, however long the batch is.
+        let mut changes = Vec::from_iter(batch.changes());
+        changes.sort_by_key(|(key, _)| *key);
+        for (key, value) in changes {
+            if let Some(former) = self.call(|pages| pages.set(key, value))? {
                 self.contents.count(-1, key, &former);
             }
             if let Some(value) = value {
                 self.contents.count(1, key, value);
             }
         }
-        self.unflushed_bytes += batch.0.len();
-        if self.unflushed_bytes > UNFLUSHED_BYTES_MAX {
-            self.unflushed_bytes = 0;
-            self.call(|db| Ok(db.flush()?))?;
-        }
         Ok(())
     }
 
     fn read_all<T>(&mut self, read: impl FnOnce(AllRecords) -> T) -> io::Result<T> {
-        self.scan(&[][..]..KEYS_END, |records| Ok(read(records)))
+        let mut next_key = Some(Vec::new());
+        let scans = std::iter::from_fn(|| {
+            let from = next_key.take()?;
+            Some(match self.scan(&from..KEYS_END, ScanStart::First, SCANNED_RECORDS) {
+                Ok(records) => {
+                    next_key = records.last().map(|(key, _)| [key, &[0][..]].concat());
+                    records.into_iter().map(Ok).collect()
+                }
+                Err(error) => vec![Err(error)],
+            })
+        });
+        Ok(read(&mut scans.flatten()))
     }
 }
 
 impl SledIndex {
-    fn at(path: PathBuf, contents: RecordSum) -> io::Result<Self> {
-        start_sled()?;
-        let db = Some(open_sled(&path, SEGMENT_BYTES)?);
-        Ok(Self { path, db, contents, unflushed_bytes: 0, is_in_doubt: false })
+    /// Opens an index that was closed with these records. Each of them is checked when it is read.
+    pub fn open_unread(database: &Path, contents: RecordSum) -> io::Result<Self> {
+        let path = database.join("index");
+        let closed: ClosedIndex = decode(&fs::read(path.join(CLOSED))?).map_err(|_| damaged())?;
+        if closed.contents != contents {
+            return Err(damaged());
+        }
+        fs::remove_file(path.join(CLOSED))?;
+        Self::at(path, closed)
     }
 
-    /// Returns whether the database at `database` has such an index, after a clean end.
-    pub fn is_closed(database: &Path) -> bool {
-        database.join("index").join(CLOSED).exists()
+    fn at(path: PathBuf, closed: ClosedIndex) -> io::Result<Self> {
+        let pages = Some(RecordPages::new(SledFile::open(&path)?, closed.root));
+        Ok(Self { path, pages, contents: closed.contents, is_in_doubt: false })
     }
 
     pub fn is_sparse(&self) -> io::Result<bool> {
         let bytes = self.path.join("db").metadata()?.len();
-        Ok(bytes / SPARSE_FACTOR > self.contents.bytes + CACHE_BYTES)
+        Ok(bytes / SPARSE_FACTOR > self.contents.bytes + SLACK_BYTES)
     }
 
     pub fn get(&mut self, key: &[u8]) -> io::Result<Option<IVec>> {
-        self.call(|db| db.get(key)?.map(|first| joined(key, first, |it| db.get(it))).transpose())
+        self.call(|pages| pages.get(key))
     }
 
-    /// Gives `read` the records in a range of keys.
-    pub fn scan<T>(
+    /// Returns up to `count` records of a range of keys.
+    pub fn scan(
         &mut self,
         keys: Range<&[u8]>,
-        read: impl FnOnce(IndexRecords) -> io::Result<T>,
-    ) -> io::Result<T> {
-        self.call(|db| {
-            read(&mut db.range(keys).map(|pair| {
-                let (key, first) = pair?;
-                let value = joined(&key, first, |piece| db.get(piece))?;
-                Ok((key, value))
-            }))
-        })
+        start: ScanStart,
+        count: usize,
+    ) -> io::Result<Vec<KeyValue>> {
+        self.call(|pages| pages.scan(keys, start, count))
     }
 
+    /// Without the file that this leaves, the next opening rebuilds the index.
     pub fn close(&mut self) {
-        let Some(db) = self.db.take() else { return };
-        if catching(move || Ok(db.flush()?)).is_ok() && !self.is_in_doubt {
-            // Without this file, the next opening rebuilds the index.
-            let _ = File::create(self.path.join(CLOSED));
-        }
+        let Some(pages) = self.pages.take() else { return };
+        let _ = catching(|| {
+            if self.is_in_doubt {
+                drop(pages);
+                return Ok(());
+            }
+            let closed = encode(&ClosedIndex { contents: self.contents, root: pages.close()? });
+            let mut options = fs::OpenOptions::new();
+            let options = options.write(true).create(true).truncate(true);
+            private_file::open(&self.path.join(CLOSED), options)?.write_all(&closed)
+        });
     }
 
-    fn call<T>(&mut self, call: impl FnOnce(&sled::Db) -> io::Result<T>) -> io::Result<T> {
-        let db = self.db.as_ref().ok_or_else(|| io::Error::other("its index is closed"))?;
-        catching(|| call(db)).inspect_err(|_| self.is_in_doubt = true)
+    /// An error can leave the pages half written, so no later call may see them.
+    fn call<T>(&mut self, call: impl FnOnce(&mut RecordPages) -> io::Result<T>) -> io::Result<T> {
+        let pages = self.pages.as_mut().filter(|_| !self.is_in_doubt);
+        let pages = pages.ok_or_else(|| io::Error::other("its index is closed"))?;
+        pages.set_record_bytes(self.contents.bytes);
+        catching(|| call(pages)).inspect_err(|_| self.is_in_doubt = true)
     }
 }
 
@@ -214,76 +208,6 @@ impl Drop for SledIndex {
     fn drop(&mut self) {
         self.close();
     }
-}
-
-pub fn wait_for_lock(lock: File) -> io::Result<File> {
-    for _ in 0..LOCK_ATTEMPTS {
-        match lock.try_lock() {
-            Err(TryLockError::WouldBlock) => std::thread::sleep(LOCK_RETRY),
-            locked => return Ok(locked.map(|()| lock)?),
-        }
-    }
-    Err(io::Error::other("could not acquire lock: another process has it open"))
-}
-
-/// Checks that sled can start its threads.
-pub fn start_sled() -> io::Result<()> {
-    if HAS_SLED_THREADS.load(Ordering::Relaxed) {
-        return Ok(());
-    }
-    check_threads(SLED_THREADS).map_err(io::Error::other)
-}
-
-pub fn open_sled(path: &Path, segment_bytes: usize) -> io::Result<sled::Db> {
-    let config = sled::Config::new().path(path).segment_size(segment_bytes);
-    let db = catching(|| Ok(config.cache_capacity(CACHE_BYTES).flush_every_ms(None).open()?))?;
-    HAS_SLED_THREADS.store(true, Ordering::Relaxed);
-    Ok(db)
-}
-
-/// sled can panic at damage, and at a failed sync.
-pub fn catching<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
-    catch_unwind(AssertUnwindSafe(call))
-        .map_err(|_| io::Error::other("sled cannot use its files"))?
-}
-
-/// Returns the former value.
-fn replace(db: &sled::Db, key: &[u8], value: Option<&[u8]>) -> io::Result<Option<IVec>> {
-    let piece = |number: usize| {
-        let rest = value?.get(number * PIECE_BYTES..)?;
-        Some(&rest[..rest.len().min(PIECE_BYTES)])
-    };
-    let former = piece(0).map_or_else(|| db.remove(key), |first| db.insert(key, first))?;
-    let former = former.map(|first| joined(key, first, |piece| db.remove(piece))).transpose()?;
-    for (number, piece) in (1..).zip((1..).map_while(piece)) {
-        db.insert(piece_key(key, number), piece)?;
-    }
-    Ok(former)
-}
-
-/// Returns the value that begins with the piece `first`.
-fn joined(
-    key: &[u8],
-    first: IVec,
-    take: impl Fn(Vec<u8>) -> sled::Result<Option<IVec>>,
-) -> io::Result<IVec> {
-    if first.len() < PIECE_BYTES {
-        return Ok(first);
-    }
-    let mut value = first.to_vec();
-    for number in 1.. {
-        let piece = take(piece_key(key, number))?;
-        let piece = piece.ok_or_else(|| io::Error::other("its index lacks a part of a record"))?;
-        value.extend_from_slice(&piece);
-        if piece.len() < PIECE_BYTES {
-            break;
-        }
-    }
-    Ok(value.into())
-}
-
-fn piece_key(key: &[u8], number: u32) -> Vec<u8> {
-    [KEYS_END, &shortened(Digest::of(key)), &number.to_be_bytes()].concat()
 }
 
 pub fn shortened(digest: Digest) -> [u8; 16] {

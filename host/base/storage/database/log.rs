@@ -94,6 +94,10 @@ impl BatchLog {
         LogEnd { generation: self.generation, bytes: self.bytes, contents }
     }
 
+    pub const fn is_beyond(&self, end: LogEnd) -> bool {
+        self.generation > end.generation || self.bytes > end.bytes
+    }
+
     pub fn append(&mut self, batch: &WriteBatch) -> io::Result<()> {
         let frames = frames_of(batch, self.generation, self.bytes, self.synced);
         self.file.write_all_at(&frames, self.bytes)?;

@@ -9,11 +9,12 @@ use std::io::{self, Read as _};
 use std::mem::ManuallyDrop;
 use std::path::Path;
 
-use super::end::{EndFile, read_slots};
+use super::end::{EndFile, LogEnd, read_slots};
 use super::files::{DatabaseFiles, copy_entries, is_of_sled};
-use super::index::{catching, open_sled, start_sled};
+use super::index::{CLOSED, RecordSum};
 use super::log::{BatchLog, NewLog, TEMPORARY, VERSION, remove_entries, remove_leftovers};
-use super::{KeyValue, of_store};
+use super::sled_file::{SledFile, catching, open_sled, start_sled};
+use super::{KeyValue, of_store, warn_of_rebuilt_log};
 use crate::private_file;
 use crate::storage::health::DiskWatch;
 use crate::storage::record::decode_start;
@@ -67,7 +68,35 @@ pub fn prepare(path: &Path, layout: FormerLayout) -> Result<bool, StorageError> 
     if layout.changes.is_some() {
         if_exists(fs::remove_file(DatabaseFiles(path).journal())).map_err(io)?;
     }
+    restore_log(path).map_err(io)?;
     Ok(is_new)
+}
+
+/// Replaces a damaged log if 0.6.0 or 0.7.0 has left a whole index, which had a value in sled for
+/// each record.
+fn restore_log(path: &Path) -> io::Result<()> {
+    let index = path.join("index");
+    if !index.join(CLOSED).metadata().is_ok_and(|closed| closed.len() == 0)
+        || matches!(DatabaseFiles(path).check_log(), Ok(()) | Err(StorageError::Version { .. }))
+    {
+        return Ok(());
+    }
+    let Some(end) = LogEnd::read(path)? else { return Ok(()) };
+    if BatchLog::open(path, Some(end), false)?.is_some_and(|log| log.is_beyond(end)) {
+        return Ok(());
+    }
+    let open_whole = || {
+        let sled = SledFile::open(&index)?;
+        let is_whole = RecordSum::of(&mut sled.all())? == end.contents;
+        Ok(is_whole.then_some(sled))
+    };
+    let Ok(Some(sled)) = catching(open_whole) else { return Ok(()) };
+    let watch = DiskWatch::default();
+    let log = catching(move || NewLog::write(path, end.generation + 1, sled.all(), &watch))?;
+    if log.contents != end.contents {
+        return Err(io::Error::other("two readings of its index differ; check the disk"));
+    }
+    log.install().map(|_| warn_of_rebuilt_log(path))
 }
 
 /// Returns `None` if the database has had a log, and only its stub is missing or damaged.

@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use super::index::SledIndex;
+use super::pages::ScanStart;
 use super::{Database, KeyValue};
 use crate::storage::StorageError;
 
@@ -25,9 +27,8 @@ impl<'a> RecordRange<'a> {
     fn first(&mut self) -> Result<Option<KeyValue>, StorageError> {
         if let Some(Range { start, end }) = self.keys.take_if(|_| self.page.is_empty()) {
             let count = self.page_records;
-            self.page = self.database.in_index(|index| {
-                index.scan(&start..&end, |records| records.take(count).collect())
-            })?;
+            let scan = |index: &mut SledIndex| index.scan(&start..&end, ScanStart::First, count);
+            self.page = self.database.in_index(scan)?.into();
             self.keys = self.page.get(count - 1).map(|(last, _)| [last, &[0][..]].concat()..end);
             self.page_records = PAGE_RECORDS_MAX.min(4 * count);
         }
@@ -36,9 +37,8 @@ impl<'a> RecordRange<'a> {
 
     fn last_unread(&mut self) -> Result<Option<KeyValue>, StorageError> {
         let Some(Range { start, end }) = self.keys.take() else { return Ok(None) };
-        let last = self.database.in_index(|index| {
-            index.scan(&start..&end, |records| records.next_back().transpose())
-        })?;
+        let scan = |index: &mut SledIndex| index.scan(&start..&end, ScanStart::Last, 1);
+        let last = self.database.in_index(scan)?.pop();
         self.keys = last.as_ref().map(|(key, _)| start..key.to_vec());
         Ok(last)
     }

@@ -8,13 +8,16 @@ use super::end::{EndFile, LogEnd};
 use super::files::DatabaseFiles;
 use super::index::{RecordIndex, SledIndex};
 use super::log::{BatchLog, LogSurvey, NewLog, remove_leftovers};
-use super::of_store;
+use super::{of_store, warn_of_rebuilt_log};
 use crate::private_file;
+use crate::storage::StorageError;
 use crate::storage::health::DiskWatch;
-use crate::storage::{StorageError, warn};
 
 /// The key of the description of a loss that the store has not accepted yet.
 pub const LOSS_KEY: &[u8] = b"\0loss";
+
+/// Bytes of a log that a rebuild applies at once. Each such batch rewrites most pages of an index.
+const REPLAYED_BYTES_MAX: usize = 16 << 20;
 
 pub struct Recovered<I> {
     pub log: BatchLog,
@@ -32,11 +35,7 @@ impl<I: RecordIndex> Recovered<I> {
         if log.as_ref().is_some_and(|(_, survey)| survey.is_newer) {
             return Err(StorageError::Version { path: path.to_owned() });
         }
-        let is_last = |end: &LogEnd| {
-            let is_behind =
-                |log: &BatchLog| log.generation > end.generation || log.bytes > end.bytes;
-            !log.as_ref().is_some_and(|(log, _)| is_behind(log))
-        };
+        let is_last = |end: &LogEnd| !log.as_ref().is_some_and(|(log, _)| log.is_beyond(*end));
         let index = confirmed
             .filter(is_last)
             .and_then(|end| Some((I::open(path, end.contents).ok()?, end.generation)));
@@ -45,8 +44,7 @@ impl<I: RecordIndex> Recovered<I> {
             (Some((log, survey)), Some((index, _))) if !survey.is_damaged() => (log, index, false),
             (_, Some((mut index, generation))) => {
                 let log = log_of(path, generation + 1, &mut index).map_err(io)?;
-                let path = path.display();
-                warn(format_args!("rebuilt the damaged log of `{path}` from its index, in full"));
+                warn_of_rebuilt_log(path);
                 (log, index, true)
             }
             (Some((log, survey)), None) => {
@@ -61,6 +59,21 @@ impl<I: RecordIndex> Recovered<I> {
         }
         remove_leftovers(path, log.generation).map_err(io)?;
         Ok(Self { log, end, index, was_rebuilt })
+    }
+}
+
+impl Recovered<SledIndex> {
+    /// Opens a database without reading its records. Returns `None` unless it had a clean end.
+    pub fn unread(path: &Path) -> Option<Self> {
+        let confirmed = LogEnd::read(path).ok()??;
+        let log = BatchLog::open(path, Some(confirmed), true).ok()??;
+        if log.end(confirmed.contents) != confirmed {
+            return None;
+        }
+        remove_leftovers(path, log.generation).ok()?;
+        let end = EndFile::open(path).ok()?;
+        let index = SledIndex::open_unread(path, confirmed.contents).ok()?;
+        Some(Self { log, end, index, was_rebuilt: false })
     }
 }
 
@@ -84,7 +97,7 @@ fn rebuild<I: RecordIndex>(
     first: LogSurvey,
 ) -> io::Result<(BatchLog, I)> {
     let mut index = I::create(path)?;
-    let LogSurvey { whole, lost, .. } = log.read(|batch| index.apply(batch))?;
+    let LogSurvey { whole, lost, .. } = replay(&log, &mut index)?;
     if lost == 0 && whole == log.bytes {
         return Ok((log, index));
     }
@@ -102,6 +115,29 @@ fn rebuild<I: RecordIndex>(
     batch.insert(LOSS_KEY, loss);
     index.apply(&batch)?;
     Ok((log_of(path, log.generation + 1, &mut index)?, index))
+}
+
+fn replay(log: &BatchLog, index: &mut impl RecordIndex) -> io::Result<LogSurvey> {
+    let mut joined = WriteBatch::default();
+    let survey = log.read(|batch| {
+        joined.0.extend_from_slice(&batch.0);
+        if joined.0.len() >= REPLAYED_BYTES_MAX {
+            index.apply(&std::mem::take(&mut joined))?;
+        }
+        Ok(())
+    })?;
+    index.apply(&joined).map(|()| survey)
+}
+
+/// Replaces an index that has failed by one with the records of the log.
+pub fn repair_index(path: &Path, log: &BatchLog, index: &mut SledIndex) -> io::Result<()> {
+    index.close();
+    let mut new = SledIndex::create(path)?;
+    if replay(log, &mut new)?.whole != log.bytes {
+        return Err(io::Error::other("both its index and its log are damaged; run `node fsck`"));
+    }
+    *index = new;
+    Ok(())
 }
 
 /// Replaces a whole index by a new one with the same records.

@@ -23,7 +23,6 @@ use self::confirmed::ConfirmedRecords;
 pub use self::tree::{KeyOrder, RecordTree};
 use super::batch::WriteBatch;
 use super::files::{DatabaseFiles, unused_path};
-use super::index::SledIndex;
 use super::migration::{self, FormerLayout};
 use super::recovery::{self, LOSS_KEY, Recovered};
 use super::{is_log_sparse, of_store, warn_of_loss};
@@ -195,10 +194,6 @@ impl<S: RecordSchema> SharedDatabase<S> {
             private_file::make_directory(path).map_err(of_store(path))?;
         }
         let is_new = migration::prepare(path, S::FORMER)?;
-        if SledIndex::is_closed(path) && DatabaseFiles(path).check_log().is_err() {
-            // Release 0.6.0 has kept the second copy in sled.
-            Recovered::<SledIndex>::from_disk(path)?;
-        }
         self.begin(|_| Ok(()))?;
         self.update_index();
         if is_new {

@@ -1,13 +1,15 @@
 //! Tests of one database. `tests/crash/sweep.rs` fails the calls of a whole node.
 
+mod on_use;
+
 use std::collections::BTreeMap;
 use std::fs;
 
 use proptest::prelude::*;
 
 use super::files::copy_entries;
-use super::index::open_sled;
 use super::migration::{FORMER_SEGMENT_BYTES, STUB, VERSION_KEY};
+use super::sled_file::{SledFile, open_sled, wait_for_lock};
 use super::*;
 use crate::storage::encode;
 
@@ -41,6 +43,15 @@ pub fn flip(path: &Path, at: usize) {
     let mut bytes = fs::read(path).unwrap();
     bytes[at] ^= 1;
     fs::write(path, bytes).unwrap();
+}
+
+/// Replaces the index by one of 0.6.0 or 0.7.0.
+pub fn write_former_index(path: &Path, records: &Records) {
+    fs::remove_dir_all(path.join("index")).unwrap();
+    let mut sled = SledFile::open(&path.join("index")).unwrap();
+    records.iter().for_each(|(key, value)| sled.set(key, Some(value)).unwrap());
+    sled.flush().unwrap();
+    fs::write(path.join("index/closed"), b"").unwrap();
 }
 
 /// Stores five batches of two records, and returns them with the end of each batch.
@@ -134,6 +145,20 @@ proptest! {
 }
 
 #[test]
+fn an_index_of_an_earlier_release_repairs_the_log() {
+    for is_damaged in [false, true] {
+        let (_directory, path) = place();
+        let (expected, _) = five_batches(&path);
+        write_former_index(&path, &expected);
+        if is_damaged {
+            flip(&path.join("log-1"), 30);
+        }
+        let database = Database::open_with(&path, FormerLayout::default(), RecordCheck::OnUse);
+        assert!(records(&database.unwrap()) == expected);
+    }
+}
+
+#[test]
 fn a_later_batch_confirms_a_damaged_one_without_the_end_file() {
     let (_directory, path) = place();
     let (_, ends) = five_batches(&path);
@@ -213,7 +238,7 @@ fn a_compacted_log_wins_over_an_older_index_and_end() {
 fn an_index_that_is_still_locked_is_not_given_up() {
     let (_directory, path) = place();
     five_batches(&path);
-    let held = index::wait_for_lock(File::open(path.join("index/db")).unwrap()).unwrap();
+    let held = wait_for_lock(File::open(path.join("index/db")).unwrap()).unwrap();
     std::thread::scope(|scope| {
         let opening = scope.spawn(|| open(&path));
         while path.join("index/closed").exists() {

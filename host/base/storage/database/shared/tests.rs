@@ -7,9 +7,8 @@ use std::os::unix::fs::FileExt as _;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
-use super::super::Database;
 use super::super::end::EndFile;
-use super::super::tests::{Records, flip, place};
+use super::super::tests::{Records, flip, place, write_former_index};
 use super::*;
 
 struct PlainSchema;
@@ -224,7 +223,7 @@ fn an_index_in_sled_repairs_the_log_before_it_is_replaced() {
     let (_directory, path) = place();
     put(&open(&path), 0..9, Some(b"value"));
     let expected = records(&open(&path));
-    drop(Database::open(&path, PlainSchema::FORMER).unwrap());
+    write_former_index(&path, &expected);
     flip(&path.join("log-1"), 30);
     assert!(records(&open(&path)) == expected);
 }
