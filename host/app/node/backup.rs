@@ -4,23 +4,24 @@
 //! one moment, as a kill would leave them, and each store opens such files whole. The node pauses
 //! its writes during the last passes, so that such a moment comes.
 
+mod stamps;
 mod mirror;
 mod manifest;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fs::{self, Permissions};
+use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use compute_base::line_file::LineList as _;
 use compute_base::node_files::BACKUP_MANIFEST;
 use compute_base::pause::{PAUSE_MAX, pause_writes};
 use compute_base::private_file;
-use compute_base::storage::if_exists;
+use compute_base::storage::{Amount, if_exists};
 
-use self::manifest::{BackupManifest, ExpectedContent};
+use self::manifest::{ExpectedContent, ManifestWriter};
 use self::mirror::Mirror;
 use super::DataDir;
 use super::fsck::DATABASES;
@@ -59,22 +60,25 @@ impl DataDir {
             });
         self.prepare_backup(to)?;
 
-        let mut others = Mirror::new(self.path(), to, inside, Vec::new());
+        let mut others = Mirror::new(self.path(), to, inside, Vec::new())?;
         others.pass()?;
         let indexes = DATABASES.map(|name| format!("state/{name}/index"));
         let left_out = LEFT_OUT.map(|name| format!("state/{name}")).into_iter().chain(indexes);
         let roots = vec![CONFIG.into(), "state".into()];
-        let mut state = Mirror::new(self.path(), to, roots, left_out.map(PathBuf::from).collect());
+        let mut state = Mirror::new(self.path(), to, roots, left_out.map(PathBuf::from).collect())?;
         let paused = self.copy_until_unchanged(&mut state)?;
 
         others.sync()?;
         state.sync()?;
-        let lengths = write_manifest(to, state.files().chain(others.files()), &tls)?;
+        // The config may name a file twice, or one in `state`.
+        let mut beside: BTreeSet<_> = others.files()?.collect::<Result<_, _>>()?;
+        beside.retain(|path| !path.starts_with("state"));
+        let copied = write_manifest(to, state.files()?.chain(beside.into_iter().map(Ok)), &tls)?;
         fs::remove_file(to.join(UNFINISHED_BACKUP))?;
         private_file::sync_directory(to)?;
         Ok(BackupSummary {
-            files: lengths.len() as u64,
-            bytes: lengths.iter().sum(),
+            files: copied.entries,
+            bytes: copied.bytes,
             paused,
             omitted: [outside, missing].concat(),
         })
@@ -125,29 +129,27 @@ impl DataDir {
     }
 }
 
-/// Lists the copied `files` in the backup `to`. Returns their lengths, and that of the manifest.
-fn write_manifest<'a>(
+/// Lists the copied `files` in the backup `to`. Returns their amount, with the manifest.
+fn write_manifest(
     to: &Path,
-    files: impl Iterator<Item = &'a PathBuf>,
+    files: impl Iterator<Item = io::Result<PathBuf>>,
     tls: &[PathBuf],
-) -> anyhow::Result<Vec<u64>> {
-    let mut listed = BTreeMap::new();
-    let mut lengths = Vec::new();
+) -> io::Result<Amount> {
+    let (mut manifest, mut copied) = (ManifestWriter::new_in(to)?, Amount::default());
     for name in files {
-        let path = to.join(name);
+        let name = name?;
+        let path = to.join(&name);
         let bytes = path.metadata()?.len();
-        let content = if name == CONFIG {
+        let content = if name == Path::new(CONFIG) {
             ExpectedContent::Text(fs::read(path)?)
-        } else if tls.contains(name) {
+        } else if tls.contains(&name) {
             ExpectedContent::Any
         } else {
             ExpectedContent::Bytes(bytes)
         };
-        listed.insert(name.clone(), content);
-        lengths.push(bytes);
+        manifest.add(&name, &content)?;
+        copied = copied.and(Amount { entries: 1, bytes });
     }
-    let text = BackupManifest::new(listed).to_text();
-    private_file::replace(&to.join(BACKUP_MANIFEST), text.as_bytes())?;
-    lengths.push(text.len() as u64);
-    Ok(lengths)
+    let bytes = manifest.finish(&to.join(BACKUP_MANIFEST))?;
+    Ok(copied.and(Amount { entries: 1, bytes }))
 }

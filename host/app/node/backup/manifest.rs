@@ -1,4 +1,4 @@
-//! `BackupManifest`: the files of a backup, by which a copy that broke off is noticed.
+//! The manifest: the files of a backup, by which a copy that broke off is noticed.
 //!
 //! ```text
 //! compute-host backup manifest v1
@@ -10,22 +10,27 @@
 //!
 //! Each line has a path and its [`ExpectedContent`]. Paths and texts are percent-encoded.
 
-use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::fs;
+use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Write as _};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
-use compute_base::line_file::LineList;
 use compute_base::node_files::BACKUP_MANIFEST;
 use compute_base::private_file;
 use compute_base::storage::if_exists;
 use compute_base::text::short_list;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use tempfile::NamedTempFile;
 
 use crate::node::DataDir;
 
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'/').remove(b'.').remove(b'-').remove(b'_');
+
+const TITLE: &str = "compute-host backup manifest v1";
+
+/// More than the line of the longest config has.
+const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// The last line, which a manifest that is cut lacks.
 const END: &str = "end";
@@ -36,11 +41,7 @@ const NAMED_MAX: usize = 5;
 const REMEDY: &str =
     "copy the backup again, or run `node fsck --forget manifest` to use the directory as it is";
 
-#[derive(Default)]
-pub struct BackupManifest {
-    files: BTreeMap<PathBuf, ExpectedContent>,
-    has_end: bool,
-}
+pub struct ManifestWriter(BufWriter<NamedTempFile>);
 
 pub enum ExpectedContent {
     /// The length of a file that only the node writes.
@@ -63,8 +64,7 @@ impl DataDir {
         if !self.has_manifest() {
             return Ok(());
         }
-        let checked = BackupManifest::open(&self.manifest_file())
-            .and_then(|manifest| manifest.check(self.path(), excused));
+        let checked = check(&self.manifest_file(), self.path(), excused);
         // Another command may have retired the manifest meanwhile, and then changed files.
         if self.has_manifest() { checked } else { Ok(()) }
     }
@@ -99,87 +99,105 @@ fn is_read_only(directory: &Path) -> bool {
         .is_err_and(|error| error.kind() == io::ErrorKind::ReadOnlyFilesystem)
 }
 
-impl BackupManifest {
-    pub fn new(files: BTreeMap<PathBuf, ExpectedContent>) -> Self {
-        Self { files, has_end: true }
+impl ManifestWriter {
+    pub fn new_in(backup: &Path) -> io::Result<Self> {
+        let mut file = BufWriter::new(NamedTempFile::new_in(backup)?);
+        writeln!(file, "{TITLE}").map(|()| Self(file))
     }
 
-    fn open(path: &Path) -> io::Result<Self> {
-        let shown = path.display();
-        let bytes = private_file::read_shared(path, Self::BYTES_MAX).map_err(|error| {
-            io::Error::new(error.kind(), format!("cannot read `{shown}`: {error}"))
-        })?;
-        let cause = match Self::from_bytes(&bytes) {
-            Ok(manifest) if manifest.has_end => return Ok(manifest),
-            Ok(_) => format!("its last line is not `{END}`"),
-            Err(cause) => cause.to_string(),
-        };
-        Err(io::Error::other(format!(
-            "`{shown}` is cut, damaged or of a newer version: {cause}; {REMEDY}"
-        )))
-    }
-
-    fn check(&self, top: &Path, excused: &[PathBuf]) -> io::Result<()> {
-        let mut faults = Vec::new();
-        for (name, expected) in &self.files {
-            let path = top.join(name);
-            if excused.contains(&path) {
-                continue;
+    pub fn add(&mut self, path: &Path, content: &ExpectedContent) -> io::Result<()> {
+        let path = percent_encode(path.as_os_str().as_bytes(), ENCODED);
+        match content {
+            ExpectedContent::Bytes(bytes) => writeln!(self.0, "{path} {bytes}"),
+            ExpectedContent::Text(text) => {
+                writeln!(self.0, "{path} text={}", percent_encode(text, ENCODED))
             }
-            let fault = match if_exists(expected.is_in(&path)) {
-                Ok(Some(true)) => continue,
-                Ok(Some(false)) => "is cut or changed",
-                Ok(None) => "is missing",
-                Err(error) => {
-                    let message = format!("cannot read `{}`: {error}", path.display());
-                    return Err(io::Error::new(error.kind(), message));
-                }
-            };
-            faults.push(format!("`{}` {fault}", name.display()));
+            ExpectedContent::Any => writeln!(self.0, "{path} any"),
         }
-        if faults.is_empty() {
-            return Ok(());
-        }
-        let faults = short_list(faults.iter().take(NAMED_MAX), faults.len());
-        Err(io::Error::other(format!("it is an incomplete copy of a backup: {faults}; {REMEDY}")))
+    }
+
+    /// Gives the manifest its name, durably, and returns its length.
+    pub fn finish(mut self, path: &Path) -> io::Result<u64> {
+        writeln!(self.0, "{END}")?;
+        private_file::persist_durably(self.0.into_inner()?, path)?;
+        Ok(path.metadata()?.len())
     }
 }
 
-impl LineList for BackupManifest {
-    const TITLE: &'static str = "compute-host backup manifest v1";
-    /// Enough for 30 million files, whose paths end with a digest.
-    const BYTES_MAX: u64 = 4 << 30;
-    const ENTRIES: &'static str = "files";
-    const LINE: &'static str = "a path and its content";
-
-    fn add_line(&mut self, line: &str) -> Option<()> {
-        self.has_end = line == END;
-        if self.has_end {
-            return Some(());
+fn check(manifest: &Path, top: &Path, excused: &[PathBuf]) -> io::Result<()> {
+    let (mut named, mut count) = (Vec::new(), 0);
+    read_entries(manifest, |name, expected| {
+        let path = top.join(name);
+        if excused.contains(&path) {
+            return Ok(());
         }
-        let (path, content) = line.split_once(' ')?;
-        let content = match content.strip_prefix("text=") {
-            Some(text) => ExpectedContent::Text(percent_decode_str(text).collect()),
-            None if content == "any" => ExpectedContent::Any,
-            None => ExpectedContent::Bytes(content.parse().ok()?),
+        let fault = match if_exists(expected.is_in(&path)).map_err(cannot_read(&path))? {
+            Some(true) => return Ok(()),
+            Some(false) => "is cut or changed",
+            None => "is missing",
         };
-        let path = OsString::from_vec(percent_decode_str(path).collect());
-        self.files.insert(path.into(), content).is_none().then_some(())
+        count += 1;
+        if count <= NAMED_MAX {
+            named.push(format!("`{}` {fault}", name.display()));
+        }
+        Ok(())
+    })?;
+    if count == 0 {
+        return Ok(());
     }
+    let faults = short_list(named.iter(), count);
+    Err(io::Error::other(format!("it is an incomplete copy of a backup: {faults}; {REMEDY}")))
+}
 
-    fn lines(&self) -> impl Iterator<Item = String> {
-        let lines = self.files.iter().map(|(path, content)| {
-            let path = percent_encode(path.as_os_str().as_bytes(), ENCODED);
-            match content {
-                ExpectedContent::Bytes(bytes) => format!("{path} {bytes}"),
-                ExpectedContent::Text(text) => {
-                    format!("{path} text={}", percent_encode(text, ENCODED))
-                }
-                ExpectedContent::Any => format!("{path} any"),
+/// Reads one line at a time, because a backup can have millions of files.
+fn read_entries(
+    manifest: &Path,
+    mut each: impl FnMut(&Path, ExpectedContent) -> io::Result<()>,
+) -> io::Result<()> {
+    let shown = manifest.display();
+    let damaged = |cause: String| {
+        let what = format!("`{shown}` is cut, damaged or of a newer version: {cause}; {REMEDY}");
+        io::Error::other(what)
+    };
+    let file = private_file::open_regular(manifest).map_err(cannot_read(manifest))?;
+    let (mut file, mut has_end) = (BufReader::new(file), false);
+    let mut last = PathBuf::new();
+    for number in 1_u64.. {
+        let mut bytes = Vec::new();
+        let read = file.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes);
+        if read.map_err(cannot_read(manifest))? == 0 {
+            break;
+        }
+        match String::from_utf8_lossy(&bytes).trim() {
+            TITLE if number == 1 => {}
+            _ if number == 1 => return Err(damaged(format!("its first line is not `{TITLE}`"))),
+            "" => {}
+            END => has_end = true,
+            line => {
+                let invalid =
+                    || damaged(format!("line {number} is not a new path and its content"));
+                let entry = entry_in(line).filter(|(path, _)| *path != last);
+                let (path, content) = entry.ok_or_else(invalid)?;
+                each(&path, content)?;
+                (last, has_end) = (path, false);
             }
-        });
-        lines.chain([END.to_owned()])
+        }
     }
+    if has_end { Ok(()) } else { Err(damaged(format!("its last line is not `{END}`"))) }
+}
+
+fn entry_in(line: &str) -> Option<(PathBuf, ExpectedContent)> {
+    let (path, content) = line.split_once(' ')?;
+    let content = match content.strip_prefix("text=") {
+        Some(text) => ExpectedContent::Text(percent_decode_str(text).collect()),
+        None if content == "any" => ExpectedContent::Any,
+        None => ExpectedContent::Bytes(content.parse().ok()?),
+    };
+    Some((OsString::from_vec(percent_decode_str(path).collect()).into(), content))
+}
+
+fn cannot_read(path: &Path) -> impl Fn(io::Error) -> io::Error {
+    move |error| io::Error::new(error.kind(), format!("cannot read `{}`: {error}", path.display()))
 }
 
 impl ExpectedContent {
