@@ -21,7 +21,8 @@ use crate::unpack::{truncated, unpack};
 use crate::wire::{BundleName, FileAttributes, ReceiptId};
 
 /// Bytes per read of a bundle.
-const CHUNK_BYTES: usize = 256 << 10;
+const CHUNK_BYTES_MIN: u64 = 8 << 10;
+const CHUNK_BYTES_MAX: u64 = 256 << 10;
 
 /// The file or folder in a received bundle.
 pub struct BundledFile {
@@ -93,39 +94,54 @@ impl BundledFile {
         self.name.as_ref().is_some_and(BundleName::is_folder)
     }
 
-    /// Writes a copy below `above`. Calls `reserve` before each file, folder and link, with its
-    /// bytes. A folder has its attributes in its archive.
+    /// Writes a copy below `above`, durably.
     pub fn extract(
         self,
         above: &PinnedDirectory,
         attributes: FileAttributes,
         access: PrivateAccess,
-        mut reserve: impl FnMut(u64) -> anyhow::Result<()>,
     ) -> ExtractResult<ExtractedFile<'_>> {
-        let new =
-            ExtractedFile::begin(above, self.name.as_ref().map_or("file", BundleName::file_name))?;
-        let ExtractedFile { path, directory, .. } = &new;
-        let mut content = BufReader::with_capacity(CHUNK_BYTES, self.content);
-        if let Some(name) = self.name.filter(BundleName::is_folder) {
+        let name = self.name.as_ref().map_or("file", BundleName::file_name).to_owned();
+        let new = ExtractedFile::begin(above, &name)?;
+        if let Some(file) = self.write(&new.directory, &name, attributes, access, |_| Ok(()))? {
+            file.sync_all()?;
+        }
+        Ok(new)
+    }
+
+    /// Writes a copy as `name`, which for a folder is its own. Calls `reserve` before each file,
+    /// folder and link, with its bytes. Returns a file, which the caller must sync. A folder is on
+    /// disk, has its attributes in its archive, and must be alone in the private `directory`.
+    pub fn write(
+        self,
+        directory: &PinnedDirectory,
+        name: &str,
+        attributes: FileAttributes,
+        access: PrivateAccess,
+        mut reserve: impl FnMut(u64) -> anyhow::Result<()>,
+    ) -> ExtractResult<Option<File>> {
+        let is_folder = self.is_folder();
+        // The reader clears its whole buffer first.
+        let buffer_bytes = self.bundle_bytes.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
+        let mut content = BufReader::with_capacity(buffer_bytes as usize, self.content);
+        if is_folder {
             let reserve = |bytes| match bytes <= self.bundle_bytes {
                 true => reserve(bytes).map_err(ExtractError::Quota),
                 false => Err(truncated()),
             };
             let bundle = self.bundle.display();
-            unpack(&mut content, name.file_name(), directory, access, reserve).map_err(
-                |error| {
-                    error.at(format!("its folder cannot be unpacked; the bundle is `{bundle}`"))
-                },
-            )?;
+            unpack(&mut content, name, directory, access, reserve).map_err(|error| {
+                error.at(format!("its folder cannot be unpacked; the bundle is `{bundle}`"))
+            })?;
             // The end of the bundle is behind that of the archive.
             io::copy(&mut content, &mut io::sink()).map_err(ExtractError::of_content)?;
             rustix::fs::syncfs(&directory.0).map_err(io::Error::from)?;
-        } else {
-            reserve(self.bundle_bytes).map_err(ExtractError::Quota)?;
-            let file = create_file(path, attributes, access, |file| io::copy(&mut content, file));
-            file.map_err(ExtractError::of_content)?.sync_all()?;
+            return Ok(None);
         }
-        Ok(new)
+        reserve(self.bundle_bytes).map_err(ExtractError::Quota)?;
+        let copy = |file: &mut File| io::copy(&mut content, file);
+        let file = create_file(&directory.join(name), attributes, access, copy);
+        file.map(Some).map_err(ExtractError::of_content)
     }
 }
 

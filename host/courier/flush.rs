@@ -21,27 +21,28 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::archiving::PendingArchive;
-use self::destination::DestinationQueue;
+use self::destination::{DestinationQueue, ReceiptGroup};
 pub use self::event::{FlushEvent, FlushMode, Summary};
 pub use self::turns::FlushTurns;
-use super::attempt::{AttemptOutcome, EndedAttempt};
+use super::attempt::{AttemptOutcome, AttemptTarget, EndedAttempt};
 use super::circuit_breaker::AttemptKind;
 use super::forward::Forwarder;
 use super::store::DestinationTag;
 use super::wire::Receipt;
+use super::wire::group::GROUP_BUNDLES_MAX;
 use super::{Courier, CourierError, Peer};
 use crate::base::blocking::blocking;
 use crate::base::time::{millis, timestamp};
 use crate::key::KeyName;
 
 /// Receipts of a destination per read.
-const PAGE: usize = 64;
+const PAGE: usize = GROUP_BUNDLES_MAX;
 
 /// Maximum sleep, in milliseconds. It bounds the delay if the clock is set back during the sleep.
 const SLEEP_MS_MAX: u64 = 1_000;
 
-/// Attempts in progress: each returns the index of its queue, its receipt, and its result.
-type RunningAttempts = JoinSet<(usize, Receipt, Result<EndedAttempt, CourierError>)>;
+/// Attempts in progress: each returns the index of its queue, and the results of its receipts.
+type RunningAttempts = JoinSet<(usize, Result<Vec<EndedAttempt>, CourierError>)>;
 
 impl Courier {
     /// Attempts the receipts that `mode` selects, through `forwarder`. `route` returns the peer for
@@ -109,9 +110,9 @@ impl Courier {
                     break false;
                 }
                 Some(done) = run.attempts.join_next(), if !run.attempts.is_empty() => {
-                    let (at, receipt, result) = done?;
+                    let (at, ended) = done?;
                     let before = run.summary.forwarded_bytes;
-                    run.count(at, &receipt, result?, &mut on_event);
+                    run.end_attempt(at, ended?, &mut on_event);
                     let bytes = run.summary.forwarded_bytes - before;
                     run.archiving.advance(&run.courier, bytes).await?;
                 }
@@ -268,13 +269,12 @@ impl<F: Forwarder> FlushRun<F> {
         match kind {
             AttemptKind::Probe => self.probes < max,
             AttemptKind::Regular => {
-                self.attempts.len() - self.probes < max
-                    && self.queues[at].in_flight.len() < queue_max
+                self.attempts.len() - self.probes < max && self.queues[at].attempts < queue_max
             }
         }
     }
 
-    /// Starts an attempt for the next receipt of a queue. Returns whether it did.
+    /// Starts an attempt for the next receipts of a queue. Returns whether it did.
     async fn start_attempt(
         &mut self,
         at: usize,
@@ -284,22 +284,28 @@ impl<F: Forwarder> FlushRun<F> {
             Some(kind) if self.has_free_slot(kind, at) => kind,
             _ => return Ok(false),
         };
-        let Some(receipt) = self.next_receipt(at, on_event).await? else { return Ok(false) };
-        let queue = &mut self.queues[at];
-        if !queue.begin(&receipt, kind) {
+        let takes_groups = self.forwarder.takes_groups(&self.queues[at].to);
+        let mut group = ReceiptGroup::new(kind, takes_groups);
+        while group.is_open
+            && let Some(receipt) = self.next_receipt(at, on_event).await?
+        {
+            self.queues[at].add(receipt, &mut group);
+        }
+        if group.receipts.is_empty() {
             return Ok(false);
         }
+        let queue = &mut self.queues[at];
+        queue.attempts += 1;
         self.probes += usize::from(kind == AttemptKind::Probe);
         let (courier, forwarder) = (self.courier.clone(), self.forwarder.clone());
         let (to, breaker) = (queue.to.clone(), queue.breaker.clone());
+        let failures_before = breaker.lock().failures();
         let retry_ms = self.began_ms..self.deadline_ms().unwrap_or(self.began_ms);
+        let target = AttemptTarget { to, breaker, failures_before, retry_ms };
         let mut abandon = self.abandon.subscribe();
         self.attempts.spawn(async move {
             let abandoned = async { drop(abandon.wait_for(|abandon| *abandon).await) };
-            let attempt =
-                courier.attempt(forwarder, receipt.clone(), to, breaker, retry_ms, abandoned);
-            let result = attempt.await;
-            (at, receipt, result)
+            (at, courier.attempt(forwarder, group.receipts, target, abandoned).await)
         });
         Ok(true)
     }
@@ -383,8 +389,8 @@ impl<F: Forwarder> FlushRun<F> {
     ) -> Result<(), CourierError> {
         self.abandon.send_replace(true);
         while let Some(done) = self.attempts.join_next().await {
-            let (at, receipt, result) = done?;
-            self.count(at, &receipt, result?, on_event);
+            let (at, ended) = done?;
+            self.end_attempt(at, ended?, on_event);
         }
         Ok(())
     }
@@ -407,22 +413,26 @@ impl<F: Forwarder> FlushRun<F> {
         self.deadline_ms().is_none_or(|deadline_ms| wake_ms > deadline_ms)
     }
 
-    /// Counts an attempt that has ended, and reports it.
-    fn count(
+    fn end_attempt(
         &mut self,
         at: usize,
-        receipt: &Receipt,
-        attempt: EndedAttempt,
+        ended: Vec<EndedAttempt>,
         on_event: &mut impl FnMut(FlushEvent),
     ) {
+        self.queues[at].attempts -= 1;
+        ended.into_iter().for_each(|attempt| self.count(at, attempt, on_event));
+    }
+
+    /// Counts the result of a receipt, and reports it.
+    fn count(&mut self, at: usize, attempt: EndedAttempt, on_event: &mut impl FnMut(FlushEvent)) {
         let queue = &mut self.queues[at];
-        if queue.end(receipt, &attempt) == Some(AttemptKind::Probe) {
+        if queue.end(&attempt) == Some(AttemptKind::Probe) {
             self.probes -= 1;
         }
+        let EndedAttempt { receipt, outcome, took } = attempt;
         let id = receipt.id;
         let to = queue.to.name.clone();
         let bytes = receipt.bundle.bytes;
-        let EndedAttempt { outcome, took } = attempt;
         let took_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         let summary = &mut self.summary;
         let is_attempt = !matches!(
@@ -431,6 +441,7 @@ impl<F: Forwarder> FlushRun<F> {
                 | AttemptOutcome::Merged { .. }
                 | AttemptOutcome::Held { .. }
                 | AttemptOutcome::Abandoned
+                | AttemptOutcome::Ungrouped
         );
         summary.attempts += u64::from(is_attempt);
         match outcome {
@@ -446,7 +457,7 @@ impl<F: Forwarder> FlushRun<F> {
             }
             AttemptOutcome::Interrupted { error, due_ms } => {
                 // Others would only begin, and be interrupted, too.
-                queue.page.push_front(Receipt { attempts: 1, ..receipt.clone() });
+                queue.page.push_front(Receipt { attempts: 1, ..receipt });
                 summary.failures += 1;
                 on_event(FlushEvent::Failed { id, to, error, due_ms, took_us });
             }
@@ -466,6 +477,7 @@ impl<F: Forwarder> FlushRun<F> {
             }
             AttemptOutcome::Held { repeated } => on_event(FlushEvent::Held { id, to, repeated }),
             AttemptOutcome::Merged { into } => on_event(FlushEvent::Merged { id, into }),
+            AttemptOutcome::Ungrouped => queue.retry_alone(receipt),
             AttemptOutcome::ReceiptRemoved | AttemptOutcome::Abandoned => {}
         }
     }

@@ -15,7 +15,7 @@ pub use self::directory::{
 pub use self::http::{HttpForwarder, HttpSetupError};
 use super::Peer;
 use super::wire::{
-    Acknowledgement, BundleStatus, Delivery, NotAStatement, Receipt, ReceiptId, Statement,
+    Acknowledgement, BundleStatus, Delivery, NotAStatement, Receipt, ReceiptId, Statement, group,
 };
 use crate::key::Signature;
 
@@ -27,6 +27,20 @@ pub trait Forwarder: Send + Sync + 'static {
         &self,
         outbound: OutboundBundle,
     ) -> impl Future<Output = Result<ForwardOutcome, ForwardError>> + Send;
+
+    /// Returns whether [`Forwarder::forward_group`] is worth a try for this peer.
+    fn takes_groups(&self, _to: &Peer) -> bool {
+        false
+    }
+
+    /// Makes one attempt for several small bundles to one peer. Returns the replies in their order.
+    /// A bundle without a reply has not failed: it is forwarded alone next.
+    fn forward_group(
+        &self,
+        _group: Vec<OutboundBundle>,
+    ) -> impl Future<Output = Vec<Option<SignedReply>>> + Send {
+        std::future::ready(Vec::new())
+    }
 }
 
 /// A bundle to be sent, with its signed delivery and its peer.
@@ -68,7 +82,7 @@ pub enum ForwardOutcome {
 }
 
 /// The statements of a destination that has stored a bundle. Its carrier must verify them.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SignedReply {
     /// Empty for an increment that refers to content which the destination lacks.
     pub acknowledgement: Vec<u8>,
@@ -78,6 +92,26 @@ pub struct SignedReply {
 }
 
 impl SignedReply {
+    /// Appends the reply to the response to a group.
+    pub(crate) fn write(&self, body: &mut Vec<u8>) {
+        let [confirmation, status] =
+            [&self.confirmation, &self.status].map(|field| field.as_deref().unwrap_or_default());
+        group::write_fields(body, &[&self.acknowledgement, confirmation, status]);
+    }
+
+    /// Reads the response to a group.
+    pub(crate) fn read_all(body: &[u8]) -> Option<Vec<Option<Self>>> {
+        let present = |field: &[u8]| (!field.is_empty()).then(|| field.to_vec());
+        let read = |[acknowledgement, confirmation, status]: [&[u8]; 3]| {
+            Some(Self {
+                acknowledgement: present(acknowledgement)?,
+                confirmation: present(confirmation),
+                status: present(status),
+            })
+        };
+        Some(group::read_fields(body)?.into_iter().map(read).collect())
+    }
+
     /// Returns the delivery that its destination has signed here.
     pub(crate) fn delivery(&self) -> Result<Delivery, NotAStatement> {
         Ok(match (&self.acknowledgement[..], &self.status) {

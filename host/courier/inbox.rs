@@ -2,7 +2,7 @@
 //!
 //! 1. The store records a bundle as unpublished, in the change that stores it.
 //! 2. Before the reply to its carrier, the bundle is extracted within the quotas of `space`.
-//! 3. `directory` gives it its name, and the record is removed.
+//! 3. `files` syncs it, `directory` gives it its name, and the record is removed.
 //! 4. After a failure or a crash, [`Courier::publish_waiting`] finds the record.
 //!
 //! `folder` merges increments instead, file by file. `mark` notices an inbox that has lost them.
@@ -10,20 +10,21 @@
 mod space;
 mod directory;
 mod mark;
+mod files;
 mod folder;
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
-use compute_folders::staging::StagingArea;
+use anyhow::ensure;
 use compute_folders::{ExtractResult, FolderReport, InboxComparison, IncrementSpan};
 use parking_lot::{Condvar, Mutex, RwLock};
 use tokio::sync::{Notify, watch};
 
 pub use self::directory::kept_prefix;
+use self::files::WaitingFile;
 use self::folder::FolderPublisher;
 use self::mark::InboxLocation;
 pub use self::mark::{MarkedInbox, name_of};
@@ -32,9 +33,8 @@ use super::Courier;
 use super::extract::BundledFile;
 use super::sealed::SEALED_NAME;
 use super::store::{CourierStoreError, FsckReport, Received, ReceivedFolder, UnpublishedBundle};
-use super::wire::{CourierFileId, ReceiptId};
+use super::wire::{BundleName, CourierFileId, Delivery, ReceiptId};
 use crate::base::blocking::blocking;
-use crate::base::text::printable;
 use crate::key::{KeyName, NodeKey, PublicKey};
 use crate::storage::warn;
 
@@ -57,7 +57,7 @@ const CAUSE_CHARS_MAX: usize = 400;
 pub struct CourierInbox {
     location: InboxLocation,
     space: InboxSpace,
-    /// Files that are being published: at most one for each delivery slot and each retry.
+    /// Files that are being published: at most a group for each delivery slot, and one for a retry.
     busy: Mutex<HashSet<(KeyName, CourierFileId)>>,
     released: Condvar,
     /// Write-locked by `prune`, which relies on the files here. A merge relies on the store.
@@ -189,46 +189,77 @@ impl Courier {
                 Err(error) => return inbox.note_store_failure(&error),
             }
             let Some((carrier, id)) = &last else { return };
-            self.publish(carrier, id, pass, &mut merged);
+            self.publish(inbox, carrier, &[*id], pass, &mut merged);
         }
     }
 
-    /// Publishes a bundle that waits for it. A failure is recorded and logged. An increment brings
-    /// all that wait of its folder, unless this pass has `merged` that.
-    pub(crate) fn publish(
+    /// Publishes bundles of one carrier that have just been stored.
+    pub(crate) fn publish_all<'a>(
         &self,
+        stored: impl Iterator<Item = (&'a Delivery, &'a Received)>,
+    ) {
+        let Some(inbox) = &self.inbox else { return };
+        // Each thread waits for its turns in the order of the files.
+        let (mut files, mut others) = (BTreeMap::new(), Vec::new());
+        for (delivery, received) in stored {
+            match received.name.as_ref().is_some_and(BundleName::is_folder) {
+                true => others.push(delivery),
+                false => others.extend(files.insert(*file_of(received).as_bytes(), delivery)),
+            }
+        }
+        let groups = std::iter::once(files.into_values().collect());
+        for group in groups.chain(others.into_iter().map(|delivery| vec![delivery])) {
+            let Some(first) = group.first() else { continue };
+            let ids = Vec::from_iter(group.iter().map(|delivery| delivery.receipt));
+            let (pass, merged) = (InboxPass::Temporary, &mut HashSet::new());
+            self.publish(inbox, &first.carrier, &ids, pass, merged);
+        }
+    }
+
+    /// Publishes bundles that wait for it. A failure is recorded and logged. An increment brings
+    /// all that wait of its folder, unless this pass has `merged` that.
+    fn publish(
+        &self,
+        inbox: &CourierInbox,
         carrier: &PublicKey,
-        id: &ReceiptId,
+        ids: &[ReceiptId],
         pass: InboxPass,
         merged: &mut HashSet<ReceivedFolder>,
     ) {
-        if let Some(inbox) = &self.inbox
-            && let Err(error) = self.publish_and_record(inbox, carrier, id, pass, merged)
-        {
+        let mut publish = || {
+            let mut files = Vec::new();
+            for id in ids {
+                files.extend(self.begin_to_publish(inbox, carrier, id, pass, merged)?);
+            }
+            self.publish_files(inbox, carrier, files)
+        };
+        if let Err(error) = publish() {
             inbox.note_store_failure(&error);
         }
     }
 
-    fn publish_and_record(
+    /// Returns the bundle if it is to be written whole, when its turn has come.
+    fn begin_to_publish<'a>(
         &self,
-        inbox: &CourierInbox,
+        inbox: &'a CourierInbox,
         carrier: &PublicKey,
         id: &ReceiptId,
         pass: InboxPass,
         merged: &mut HashSet<ReceivedFolder>,
-    ) -> Result<(), CourierStoreError> {
-        let Some(record) = self.store.unpublished(carrier, id)? else { return Ok(()) };
+    ) -> Result<Option<WaitingFile<'a>>, CourierStoreError> {
+        let forget = || self.store.update_unpublished(carrier, id, None).map(|()| None);
+        let Some(record) = self.store.unpublished(carrier, id)? else { return Ok(None) };
         if record.is_final && pass == InboxPass::Temporary {
-            return Ok(());
+            return Ok(None);
         }
         let Some(received) = self.store.received(carrier, id)?.filter(|it| it.is_stored) else {
-            return self.store.update_unpublished(carrier, id, None);
+            return forget();
         };
         let peer = self.peers().of_key(carrier).map_or(record.peer, |peer| peer.name.clone());
-        let file = received.file().unwrap_or(CourierFileId::of_sealed(&received.bundle));
-        let _turn = inbox.wait_for_turn((peer.clone(), file));
+        let file = file_of(&received);
+        let turn = inbox.wait_for_turn((peer.clone(), file));
         // Another thread may have published it meanwhile.
-        let Some(former) = self.store.unpublished(carrier, id)? else { return Ok(()) };
+        let Some(former) = self.store.unpublished(carrier, id)? else { return Ok(None) };
         let has_successor = match self.peers().named(&peer) {
             Some(now) if now.public_key != *carrier => {
                 self.store.newest_received(&now.public_key, &file)?.is_some()
@@ -243,73 +274,13 @@ impl Courier {
                 self.with_folder(folder, received.increment, |held| publisher.run(held, pass))?;
             }
             let is_empty = received.increment.is_some_and(|span| span.is_empty());
-            return if is_empty {
-                self.store.update_unpublished(carrier, id, None)
-            } else {
-                Ok(())
-            };
+            return if is_empty { forget() } else { Ok(None) };
         }
         if has_successor || !self.store.is_newest(carrier, id, &received)? {
-            return self.store.update_unpublished(carrier, id, None);
+            return forget();
         }
-        let former = UnpublishedBundle { peer: peer.clone(), ..former };
-        let write = || self.write_to_inbox(inbox, &peer, id, &received);
-        self.write_and_record(inbox, carrier, id, former, write)
-    }
-
-    fn write_and_record(
-        &self,
-        inbox: &CourierInbox,
-        carrier: &PublicKey,
-        id: &ReceiptId,
-        former: UnpublishedBundle,
-        mut write: impl FnMut() -> ExtractResult<()>,
-    ) -> Result<(), CourierStoreError> {
-        let result = match write() {
-            // One bad read looks like a bad archive.
-            Err(error) if error.is_final() && !former.is_final => write(),
-            result => result,
-        };
-        let Err(error) = result else {
-            return self.store.update_unpublished(carrier, id, None);
-        };
-        let is_final = error.is_final();
-        if !is_final {
-            inbox.failed.notify_one();
-        }
-        let causes = anyhow::Chain::new(&error)
-            .map(|cause| format!("{:.CAUSE_CHARS_MAX$}", cause.to_string()));
-        let problem = printable(&causes.collect::<Vec<_>>().join(": "));
-        if former.problem.as_ref() == Some(&problem) {
-            return Ok(());
-        }
-        let peer = former.peer;
-        tracing::warn!(%peer, "the bundle {id} is stored, but not in the inbox: {problem}");
-        let record = UnpublishedBundle { peer, problem: Some(problem), is_final };
-        self.store.update_unpublished(carrier, id, Some(&record))
-    }
-
-    fn write_to_inbox(
-        &self,
-        inbox: &CourierInbox,
-        peer: &KeyName,
-        id: &ReceiptId,
-        received: &Received,
-    ) -> ExtractResult<()> {
-        let peers = self.peers();
-        peers.named(peer).context(NO_PEER)?;
-        let file = self.open_received(received)?;
-        let name = file.file_name(id);
-        let directory = MarkedInbox::open(self, &inbox.location)?.directory;
-        let place = directory.place(peer, &name)?;
-        place.check_replaceable()?;
-        let mut reservation = inbox.space.begin(&directory.root, &peers, peer)?;
-        let reserve = |bytes| Ok(reservation.add_entry(bytes)?);
-        let mut staging = StagingArea::new(&directory.staging)?;
-        let attributes = received.attributes();
-        let access = self.settings.private_files;
-        let new = file.extract(staging.like(&place.directory)?, attributes, access, reserve)?;
-        Ok(place.fill(&new.path, reservation, self.now_ms())?)
+        let record = UnpublishedBundle { peer, ..former };
+        Ok(Some(WaitingFile { id: *id, received, record, _turn: turn }))
     }
 
     pub(crate) fn open_received(&self, received: &Received) -> ExtractResult<BundledFile> {
@@ -329,6 +300,10 @@ impl Courier {
             Ok(NodeKey::from_secret(*key.secret()))
         })
     }
+}
+
+fn file_of(received: &Received) -> CourierFileId {
+    received.file().unwrap_or(CourierFileId::of_sealed(&received.bundle))
 }
 
 impl CourierInbox {

@@ -6,7 +6,8 @@ mod lease;
 
 use std::sync::Arc;
 
-use super::quotas::{DeliveryReservation, QuotaError, RECEIVING_MAX};
+use super::quotas::{DeliveryReservation, DeliverySlot, QuotaError, RECEIVING_MAX};
+use super::receive::BundleArrival;
 use super::store::{CourierStoreError, PartialBundle, PartialFile, PartialId};
 use super::wire::Delivery;
 use super::{Courier, CourierError, DeliveryRefusal, FileStatement};
@@ -80,7 +81,8 @@ impl Courier {
             if bytes == 0 {
                 self.limit_partials(&delivery.carrier)?;
             }
-            let reservation = self.reserve(&delivery, bytes)?;
+            let reservation =
+                self.reserve(&delivery, bytes, &self.quotas.slot(&delivery.carrier)?)?;
             Ok((reservation, self.store.partial().open(lease.id())?))
         };
         let (reservation, file) = self.count_failure(open())?;
@@ -100,10 +102,11 @@ impl Courier {
         &self,
         delivery: &Delivery,
         partial_bytes: u64,
+        slot: &DeliverySlot,
     ) -> Result<DeliveryReservation, DeliveryRefusal> {
         let (carrier, bytes) = (delivery.carrier, delivery.bundle.bytes);
         loop {
-            match self.quotas.reserve(&self.store, carrier, bytes, partial_bytes) {
+            match self.quotas.reserve(&self.store, carrier, bytes, partial_bytes, slot.clone()) {
                 Err(QuotaError::Full) if self.evict_partial(&carrier)? => {}
                 reserved => return Ok(reserved?),
             }
@@ -195,8 +198,8 @@ impl IncomingPart {
                 return Ok(ReceivedPart::Partial { bytes });
             }
             reservation.keep_partial(0);
-            let (acknowledgement, is_new) =
-                courier.store_received(delivery, statement, file.finish()?, reservation)?;
+            let arrival = BundleArrival { delivery, statement, reservation };
+            let (acknowledgement, is_new) = courier.store_one(arrival, file.finish()?)?;
             Ok(ReceivedPart::Stored { acknowledgement, is_new })
         };
         let finished = finish();

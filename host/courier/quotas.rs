@@ -45,6 +45,9 @@ pub enum QuotaError {
     Storage(CourierStoreError),
 }
 
+/// The place of a request among those in progress. The deliveries of a group share it.
+pub type DeliverySlot = Arc<Share<PublicKey>>;
+
 /// Reservation for one delivery. Dropping it releases the reservation, except for a bundle that
 /// [`DeliveryReservation::commit`] marked as stored.
 pub struct DeliveryReservation {
@@ -54,7 +57,7 @@ pub struct DeliveryReservation {
     partial_bytes: u64,
     stored: Arc<Mutex<Option<CarrierUse>>>,
     is_stored: bool,
-    _slot: Share<PublicKey>,
+    _slot: DeliverySlot,
 }
 
 impl CarrierQuotas {
@@ -68,8 +71,8 @@ impl CarrierQuotas {
     }
 
     /// Reserves a slot, which limits the threads that one carrier keeps busy.
-    pub fn slot(&self, carrier: &PublicKey) -> Result<Share<PublicKey>, QuotaError> {
-        self.slots.reserve(carrier, 1).map_err(|ShareRefused| QuotaError::Busy)
+    pub fn slot(&self, carrier: &PublicKey) -> Result<DeliverySlot, QuotaError> {
+        self.slots.reserve(carrier, 1).map(Arc::new).map_err(|ShareRefused| QuotaError::Busy)
     }
 
     /// Reserves space for a bundle of `bytes` from `carrier`. `partial_bytes` of them are on disk,
@@ -80,8 +83,8 @@ impl CarrierQuotas {
         carrier: PublicKey,
         bytes: u64,
         partial_bytes: u64,
+        slot: DeliverySlot,
     ) -> Result<DeliveryReservation, QuotaError> {
-        let slot = self.slot(&carrier)?;
         let mut stored = self.stored.lock();
         let counted = match &mut *stored {
             Some(counted) => counted,

@@ -1,15 +1,15 @@
 //! Receiving side: a delivery is checked, stored, published in the inbox, and acknowledged.
 
-use std::collections::HashSet;
+mod group;
+
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use compute_folders::IncrementManifest;
 
-use super::inbox::InboxPass;
-use super::quotas::{DeliveryReservation, QuotaError};
-use super::store::{CourierStoreError, Received, ReceivedFolder, StatedFile, blob_of};
+use super::quotas::{DeliveryReservation, DeliverySlot, QuotaError};
+use super::store::{CourierStoreError, NewBundle, Received, ReceivedFolder, StatedFile, blob_of};
 use super::versions::open_sealed;
 use super::wire::{
     Acknowledgement, BundleStatus, CLOCK_SET_MS, CourierFileId, Delivery, SignedRefusal,
@@ -154,11 +154,19 @@ pub enum Admission {
 /// A bundle that is being received. Dropping it discards everything that was staged.
 pub struct IncomingBundle {
     courier: Arc<Courier>,
-    delivery: Delivery,
     staged: StagedFile,
-    reservation: DeliveryReservation,
-    statement: FileStatement,
+    arrival: BundleArrival,
 }
+
+/// An admitted delivery, without its bytes.
+pub struct BundleArrival {
+    pub delivery: Delivery,
+    pub statement: FileStatement,
+    pub reservation: DeliveryReservation,
+}
+
+/// The bytes of an acknowledgement, and whether its bundle is new.
+type StoredDelivery = (Vec<u8>, bool);
 
 impl Courier {
     /// Decides whether the bundle of `delivery` may be sent. Reads the disk, so call it where
@@ -168,26 +176,37 @@ impl Courier {
         delivery: Delivery,
         signature: &Signature,
     ) -> Result<Admission, DeliveryRefusal> {
-        self.count_failure(self.open_delivery(delivery, signature))
+        self.count_failure(self.open_delivery(delivery, signature, None))
     }
 
+    /// A delivery takes a slot of its own, unless it has that of its group.
     fn open_delivery(
         self: &Arc<Self>,
         delivery: Delivery,
         signature: &Signature,
+        slot: Option<DeliverySlot>,
     ) -> Result<Admission, DeliveryRefusal> {
         if let Some(acknowledgement) = self.check_delivery(&delivery, signature)? {
             return Ok(Admission::Already(acknowledgement));
         }
-        let reservation = self.reserve(&delivery, 0)?;
-        let staged = self.store.stage_received()?;
+        let slot = slot.map_or_else(|| self.quotas.slot(&delivery.carrier), Ok)?;
+        let reservation = self.reserve(&delivery, 0, &slot)?;
         Ok(Admission::Open(Box::new(IncomingBundle {
             courier: self.clone(),
-            delivery,
-            staged,
-            reservation,
-            statement: FileStatement::None,
+            staged: self.store.stage_received()?,
+            arrival: BundleArrival { delivery, statement: FileStatement::None, reservation },
         })))
+    }
+
+    fn check_carrier(
+        &self,
+        delivery: &Delivery,
+        signature: &Signature,
+    ) -> Result<(), DeliveryRefusal> {
+        if self.peers().of_key(&delivery.carrier).is_none() {
+            return Err(DeliveryRefusal::UnknownCarrier);
+        }
+        if delivery.is_signed(signature) { Ok(()) } else { Err(DeliveryRefusal::WrongSignature) }
     }
 
     /// Decides whether a delivery is acceptable. Returns the acknowledgement if its bundle was
@@ -197,12 +216,7 @@ impl Courier {
         delivery: &Delivery,
         signature: &Signature,
     ) -> Result<Option<Vec<u8>>, DeliveryRefusal> {
-        if self.peers().of_key(&delivery.carrier).is_none() {
-            return Err(DeliveryRefusal::UnknownCarrier);
-        }
-        if !delivery.is_signed(signature) {
-            return Err(DeliveryRefusal::WrongSignature);
-        }
+        self.check_carrier(delivery, signature)?;
         if let Some(received) = self.store.received(&delivery.carrier, &delivery.receipt)? {
             return if received.is_of(delivery) {
                 self.acknowledge_again(received, delivery).map(Some)
@@ -284,13 +298,13 @@ impl Courier {
 
 impl IncomingBundle {
     pub(crate) fn set_statement(&mut self, statement: FileStatement) {
-        self.statement = statement;
+        self.arrival.statement = statement;
     }
 
     /// Appends bytes to the bundle. Writes to disk.
     pub fn write(&mut self, bytes: &[u8]) -> Result<(), DeliveryRefusal> {
         let (found, expected) =
-            (self.staged.bytes() + bytes.len() as u64, self.delivery.bundle.bytes);
+            (self.staged.bytes() + bytes.len() as u64, self.arrival.delivery.bundle.bytes);
         if found > expected {
             return Err(DeliveryRefusal::WrongLength { expected, found });
         }
@@ -302,58 +316,79 @@ impl IncomingBundle {
     /// the bundle is new. Of several concurrent deliveries the first one counts, and all get the
     /// same response.
     pub fn finish(self) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
-        let courier = self.courier.clone();
-        courier.count_failure(self.store())
-    }
-
-    fn store(self) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
-        let Self { courier, delivery, staged, reservation, statement } = self;
-        let (found, expected) = (staged.bytes(), delivery.bundle.bytes);
+        let Self { courier, staged, arrival } = self;
+        let (found, expected) = (staged.bytes(), arrival.delivery.bundle.bytes);
         if found != expected {
             return Err(DeliveryRefusal::WrongLength { expected, found });
         }
-        courier.store_received(delivery, statement, staged.finish()?, reservation)
+        let written = staged.finish().map_err(DeliveryRefusal::from);
+        courier.count_failure(written.and_then(|written| courier.store_one(arrival, written)))
     }
 }
 
 impl Courier {
     /// Stores a bundle that has arrived completely, and then acknowledges it, as
     /// [`IncomingBundle::finish`] does.
-    pub(super) fn store_received(
+    pub(super) fn store_one(
         &self,
-        delivery: Delivery,
-        statement: FileStatement,
+        arrival: BundleArrival,
         written: WrittenFile,
-        reservation: DeliveryReservation,
-    ) -> Result<(Vec<u8>, bool), DeliveryRefusal> {
+    ) -> Result<StoredDelivery, DeliveryRefusal> {
+        self.store_all(vec![(arrival, written)])?.remove(0)
+    }
+
+    /// Does the same for bundles of one carrier with different ids. Returns the result of each.
+    fn store_all(
+        &self,
+        arrived: Vec<(BundleArrival, WrittenFile)>,
+    ) -> Result<Vec<Result<StoredDelivery, DeliveryRefusal>>, DeliveryRefusal> {
+        let no_rotation = self.rotation.read();
+        let (mut new, mut checked) = (Vec::new(), Vec::new());
+        for (arrival, written) in arrived {
+            checked.push(self.check_bundle(&arrival, written).map(|bundle| {
+                new.push(bundle);
+                arrival
+            }));
+        }
+        let stored = self.store.receive(new)?;
+        drop(no_rotation);
+        // The slot of the reservations limits the threads that one carrier keeps busy here.
+        let deliveries = checked.iter().flatten().map(|arrival| &arrival.delivery);
+        self.publish_all(deliveries.zip(stored.iter().map(|(received, _)| received)));
+        let mut stored = stored.into_iter();
+        let conclude = |arrival: Result<BundleArrival, _>| {
+            let BundleArrival { delivery, reservation, .. } = arrival?;
+            let (received, is_new) = stored.next().expect("each checked bundle has a record");
+            if is_new {
+                reservation.commit(received.bundle.bytes);
+            }
+            if !received.is_of(&delivery) {
+                return Err(DeliveryRefusal::Conflict);
+            }
+            Ok((received.acknowledgement, is_new))
+        };
+        Ok(checked.into_iter().map(conclude).collect())
+    }
+
+    fn check_bundle(
+        &self,
+        arrival: &BundleArrival,
+        written: WrittenFile,
+    ) -> Result<NewBundle, DeliveryRefusal> {
+        let BundleArrival { delivery, statement, .. } = arrival;
         if blob_of(&written) != delivery.bundle {
             return Err(DeliveryRefusal::WrongDigest);
         }
-        let no_rotation = self.rotation.read();
         // The store has the acknowledgement on disk before anybody gets it.
-        let acknowledgement = self.acknowledge(delivery)?;
+        let acknowledgement = self.acknowledge(delivery.clone())?;
         if statement.may_be_sealed() && self.is_for_former_key(&written)? {
             return Err(DeliveryRefusal::FormerKey);
         }
         // One bad read can look like a bad increment, whose refusal is final.
-        let examined = self.examine(statement.clone(), &written);
-        let (stated, unsealed) = examined.or_else(|_| self.examine(statement, &written))?;
-        let written = unsealed.unwrap_or(written);
-        let delivery = acknowledgement.delivery();
+        let examine = || self.examine(statement.clone(), &written);
+        let (stated, unsealed) = examine().or_else(|_| examine())?;
         let unpublished = self.inbox_record(&delivery.carrier);
-        let (received, is_new) =
-            self.store.receive(written, stated, unpublished, &acknowledgement)?;
-        drop(no_rotation);
-        // The reservation's slot limits the threads that one carrier keeps busy here.
-        let pass = InboxPass::Temporary;
-        self.publish(&delivery.carrier, &delivery.receipt, pass, &mut HashSet::new());
-        if is_new {
-            reservation.commit(received.bundle.bytes);
-        }
-        if !received.is_of(delivery) {
-            return Err(DeliveryRefusal::Conflict);
-        }
-        Ok((received.acknowledgement, is_new))
+        Ok(NewBundle { bundle: unsealed.unwrap_or(written), stated, unpublished, acknowledgement })
     }
 
     /// Returns what a bundle is, and the decrypted copy of a sealed increment.

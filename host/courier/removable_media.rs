@@ -283,8 +283,9 @@ fn credit_acknowledgement(
             return Ok(Some(problem(&format!("{}: `{}` {objection}", receipt.id, peer.name))));
         }
     };
-    let credit = courier.settle(&receipt, &reply, &peer, None)?;
+    let id = receipt.id;
+    let credit = courier.settle(&[(receipt, reply)], &peer, None).map_err(CourierError::from)?[0];
     while courier.archive().map_err(CourierError::from)? > 0 {}
     clear(directory, name)?;
-    Ok(credit.map(|credit| CourierEvent::Credited { id: receipt.id, credit }))
+    Ok(credit.map(|credit| CourierEvent::Credited { id, credit }))
 }

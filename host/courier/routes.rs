@@ -33,6 +33,7 @@ use tokio::sync::watch;
 use utoipa::{OpenApi, ToSchema};
 
 use super::sealed::SEALED_NAME;
+use super::wire::group::{GROUP_REQUEST_BYTES_MAX, GROUP_TYPE, GROUPS_HEADER, GroupedDelivery};
 use super::wire::{Delivery, JoinRequest, Receipt, statement_in};
 use super::{Admission, Courier, DeliveryRefusal, FileStatement, IncomingBundle};
 use crate::base::blocking::blocking;
@@ -83,7 +84,7 @@ const ACKNOWLEDGEMENT: &str = "application/vnd.compute-host.acknowledgement";
 
 /// Receives a bundle that its carrier has signed.
 ///
-/// docs/reference/courier.md has the protocol.
+/// docs/reference/courier.md has the protocol, also for a group of bundles in one request.
 #[utoipa::path(
     post, path = "/v1/courier/bundles", operation_id = "deliverBundle", security(()),
     params(
@@ -148,6 +149,9 @@ pub async fn receive(
         let detail = "the request must have the header `Content-Length`";
         return Err(HttpProblem::new(411, "length_required", detail));
     }
+    if headers.get(CONTENT_TYPE).is_some_and(|media_type| media_type == GROUP_TYPE) {
+        return receive_group(courier, &headers, pieces).await;
+    }
     let (delivery, signature) = parse(&headers, "content-length")?;
     let refuse = refusal_of(&courier, &delivery);
     let (admitting, admitted) = (courier.clone(), delivery.clone());
@@ -171,6 +175,27 @@ pub async fn receive(
     acknowledged(courier, delivery, acknowledgement, status).await
 }
 
+/// The headers are those of the group's first delivery, so no stranger's body is read.
+async fn receive_group(
+    courier: Arc<Courier>,
+    headers: &HeaderMap,
+    pieces: BodyPieces,
+) -> Result<Response, HttpProblem> {
+    let (first, signature) = parse(headers, "upload-length")?;
+    let group = blocking(move || courier.admit_group(&first, &signature)).await??;
+    // The courier limits the number of concurrent groups.
+    let mut memory = RequestMemory::default();
+    let body = UploadSource::Body(pieces).collect(GROUP_REQUEST_BYTES_MAX, &mut memory).await?;
+    let receive = move || {
+        let members = GroupedDelivery::read_all(&body)
+            .ok_or_else(|| HttpProblem::malformed("the body is not a group of deliveries"))?;
+        let mut replies = Vec::new();
+        group.receive(&members)?.iter().for_each(|reply| reply.write(&mut replies));
+        Ok(([(CONTENT_TYPE, GROUP_TYPE)], replies).into_response())
+    };
+    blocking(receive).await?
+}
+
 /// Returns the response for a bundle that is stored.
 async fn acknowledged(
     courier: Arc<Courier>,
@@ -183,6 +208,7 @@ async fn acknowledged(
     let headers = (
         header("courier-confirmation", reply.confirmation),
         header("courier-status", reply.status),
+        [(GROUPS_HEADER, "1")],
     );
     if reply.acknowledgement.is_empty() {
         return Ok((StatusCode::ACCEPTED, headers, ()).into_response());

@@ -42,7 +42,7 @@ mod inspect;
 use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::AtomicU64;
 
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
@@ -55,6 +55,7 @@ pub use self::bundles::blob_of;
 pub(crate) use self::check::FsckReport;
 pub(crate) use self::conflicts::InboxConflicts;
 pub(crate) use self::folders::{ReceivedFolder, StoredIncrement};
+pub(crate) use self::inbox::NewBundle;
 pub(crate) use self::keys::DestinationTag;
 pub(crate) use self::ledger::{ARCHIVED_AT_ONCE, Credit, CreditTotals};
 pub(crate) use self::mark::{FoundMark, InboxDoubt, InboxFolder, InboxMark, MarkOrigin, list_of};
@@ -301,24 +302,6 @@ impl CourierStore {
         let unflushed = self.database.apply(batch)?;
         *latest = LatestTally { tally: changed, scrub };
         Ok((result, unflushed))
-    }
-
-    /// Makes a change after which the records of folders in memory are outdated.
-    fn revise<T>(
-        &self,
-        edit: impl FnOnce(&mut CourierChange<'_>) -> Result<T, CourierStoreError>,
-    ) -> Result<T, CourierStoreError> {
-        let result = self.change(edit);
-        self.note_revision();
-        result
-    }
-
-    fn note_revision(&self) {
-        self.revision.fetch_add(1, Ordering::SeqCst);
-    }
-
-    pub(crate) fn revision(&self) -> u64 {
-        self.revision.load(Ordering::SeqCst)
     }
 
     fn get<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>, CourierStoreError> {

@@ -3,7 +3,7 @@
 //! by the destination and says that it has stored the bundle durably. A `SignedRefusal` is signed
 //! by the destination and says that it will not store the bundle. A `BundleVersion` travels beside
 //! a delivery, and a `BundleStatus` beside an acknowledgement. A `HeldBundle` answers a repeat. A
-//! `JoinRequest` redeems an invitation.
+//! `JoinRequest` redeems an invitation. A `group` has several deliveries.
 
 mod name;
 mod version;
@@ -16,6 +16,7 @@ mod status;
 mod held;
 mod refusal;
 mod join;
+pub(crate) mod group;
 
 use axum::http::HeaderMap;
 use data_encoding::BASE64;

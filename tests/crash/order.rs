@@ -17,6 +17,9 @@ use crate::trace::{self, Call};
 
 const BUNDLE: &[u8] = b"a bundle that must survive a power failure";
 
+/// Numbers of bundles before [`BUNDLE`]: it is alone, or the last of a group.
+const OTHERS: [u8; 2] = [0, 9];
+
 /// The calls of one run, and the directory of the store that is checked.
 struct Run {
     calls: Vec<Call>,
@@ -38,8 +41,7 @@ impl Run {
     /// Returns the first sync of `path` that begins after `after`.
     #[track_caller]
     fn synced(&self, path: &Path, after: usize) -> &Call {
-        let is_sync =
-            |call: &&Call| call.is_sync() && call.file() == Some(path) && call.began > after;
+        let is_sync = |call: &&Call| call.syncs(path) && call.began > after;
         let found = self.calls.iter().find(is_sync);
         found.unwrap_or_else(|| {
             panic!("`{}` is not synced after line {after} of the trace", path.display())
@@ -165,29 +167,37 @@ fn directory() -> (Workplace, PathBuf) {
 
 #[test]
 fn a_receipt_id_is_printed_after_its_bundle_is_on_disk() {
-    if !can_trace() {
-        return;
+    if can_trace() {
+        OTHERS.into_iter().for_each(check_send);
     }
-    let (_here, path) = directory();
+}
+
+fn check_send(others: u8) {
+    let (here, path) = directory();
     let (data, file, log) = (path.join("node-data"), path.join("bundle"), path.join("log"));
     std::fs::write(&file, BUNDLE).unwrap();
     let mut send = trace::traced(&log, plain_node());
-    send.args(["compute", "courier", "send"]).arg(&file).arg("alice").arg("--data-dir").arg(&data);
+    send.args(["compute", "courier", "send", "--files"]);
+    send.args((0..others).map(|number| here.file(number.to_string(), [number])));
+    send.arg(&file).arg("--data-dir").arg(&data);
     let sent = send.output().unwrap();
     assert!(sent.status.success(), "{}", String::from_utf8_lossy(&sent.stderr));
-    let id = String::from_utf8(sent.stdout).unwrap();
+    let ids = String::from_utf8(sent.stdout).unwrap();
     let calls = trace::calls(&std::fs::read_to_string(&log).unwrap());
     let run = Run { calls, store: data.join("state/courier") };
-    let reply = run.reply(id.trim_end());
+    let reply = run.reply(ids.lines().next().unwrap());
     run.check_bundle("bundles", reply);
     run.all_is_on_disk(reply);
 }
 
 #[test]
 fn a_delivery_is_acknowledged_after_it_is_on_disk() {
-    if !can_trace() {
-        return;
+    if can_trace() {
+        OTHERS.into_iter().for_each(check_delivery);
     }
+}
+
+fn check_delivery(others: u8) {
     let (here, path) = directory();
     let (data, log) = (path.join("node-data"), path.join("log"));
     let public_key = here.public_key().parse().unwrap();
@@ -199,9 +209,11 @@ fn a_delivery_is_acknowledged_after_it_is_on_disk() {
     let carol = nodes::key(nodes::CARRIER).public();
     here.run(&format!("compute courier peer add carol {carol}")).output();
     let carrier = nodes::open(&path.join("carrier"), nodes::CARRIER);
-    let mut sending = carrier.begin_send(nodes::sender(), None, None).unwrap();
-    sending.write(BUNDLE).unwrap();
-    sending.finish().unwrap();
+    for bundle in (0..others).map(|number| vec![number]).chain([BUNDLE.to_vec()]) {
+        let mut sending = carrier.begin_send(nodes::sender(), None, None).unwrap();
+        sending.write(&bundle).unwrap();
+        sending.finish().unwrap();
+    }
     let address = Some(node.url().parse().unwrap());
     let peer = Peer { name: nodes::name(), public_key, address };
     let summary = nodes::flush(&nodes::runtime(), &carrier, nodes::http(), &peer, |_| {});
@@ -209,10 +221,13 @@ fn a_delivery_is_acknowledged_after_it_is_on_disk() {
     let process: i32 = traced.split_whitespace().next().unwrap().parse().unwrap();
     kill_process(Pid::from_raw(process).unwrap(), Signal::TERM).unwrap();
     assert_eq!(node.exit_code(), 0);
-    assert_eq!((summary.forwarded, summary.failures), (1, 0), "{summary:?}");
+    assert_eq!((summary.forwarded, summary.failures), (1 + u64::from(others), 0), "{summary:?}");
     let calls = trace::calls(&std::fs::read_to_string(&log).unwrap());
     let run = Run { calls, store: data.join("state/courier") };
-    let reply = run.reply("HTTP/1.1 201 Created");
+    let reply = run.reply(match others {
+        0 => "HTTP/1.1 201 Created",
+        _ => r"HTTP/1.1 200 OK\r\ncontent-type: application/vnd.compute-host.group",
+    });
     run.check_bundle("received", reply);
     run.all_is_on_disk(reply);
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// System calls that change files, sync them, and send replies.
-const CALLS: &str = "trace=fsync,fdatasync,rename,renameat,renameat2,link,linkat,mkdir,mkdirat,open,openat,write,writev,\
-    pwrite64,pwritev,ftruncate,fallocate,sendto,sendmsg";
+const CALLS: &str = "trace=fsync,fdatasync,syncfs,rename,renameat,renameat2,link,linkat,mkdir,mkdirat,open,openat,\
+    write,writev,pwrite64,pwritev,ftruncate,fallocate,sendto,sendmsg";
 
 /// A system call that succeeded. Times are line numbers of the trace.
 #[derive(Clone, Debug)]
@@ -30,8 +30,12 @@ impl Call {
         self.arguments.split('"').skip(1).step_by(2).map(Path::new).collect()
     }
 
-    pub fn is_sync(&self) -> bool {
-        matches!(&*self.name, "fsync" | "fdatasync")
+    /// All files of a test are on one file system.
+    pub fn syncs(&self, path: &Path) -> bool {
+        match &*self.name {
+            "fsync" | "fdatasync" => self.file() == Some(path),
+            name => name == "syncfs",
+        }
     }
 
     pub fn is_rename(&self) -> bool {

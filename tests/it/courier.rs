@@ -9,6 +9,7 @@ mod interruptions;
 mod parts;
 mod faults;
 mod duplicates;
+mod groups;
 mod refusals;
 mod many;
 mod serve;

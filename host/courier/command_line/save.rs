@@ -71,7 +71,7 @@ pub fn save(
             .and_then(|file| {
                 write(&file.file_name(&received.id), options, |directory| {
                     let access = PrivateAccess::Owner;
-                    Ok(file.extract(directory, received.attributes, access, |_| Ok(()))?)
+                    Ok(file.extract(directory, received.attributes, access)?)
                 })
             })
     };

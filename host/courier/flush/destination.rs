@@ -8,10 +8,35 @@ use parking_lot::Mutex;
 use super::FlushMode;
 use super::window::{UploadWindow, WindowSlot};
 use crate::Peer;
-use crate::attempt::{AttemptOutcome, EndedAttempt};
+use crate::attempt::{AttemptOutcome, EndedAttempt, IN_MEMORY_BYTES_MAX};
 use crate::circuit_breaker::{AttemptKind, CircuitBreaker};
 use crate::store::{BreakerRecord, DestinationTag};
+use crate::wire::group::{GROUP_BUNDLES_MAX, GROUP_BYTES_MAX};
 use crate::wire::{CourierFileId, Receipt, ReceiptId};
+
+/// Most receipts in flight when a group begins. They are in memory.
+const IN_FLIGHT_MAX: usize = 3 * GROUP_BUNDLES_MAX;
+
+/// So many receipts go alone for each that got no reply in its group. That bounds the waste behind
+/// a proxy that refuses groups.
+const ALONE_PER_UNGROUPED: usize = 8;
+
+/// The receipts of an attempt that is about to start.
+pub(super) struct ReceiptGroup {
+    pub(super) receipts: Vec<Receipt>,
+    /// True while it may take another receipt.
+    pub(super) is_open: bool,
+    kind: AttemptKind,
+    may_have_several: bool,
+    bytes: u64,
+}
+
+impl ReceiptGroup {
+    pub(super) fn new(kind: AttemptKind, takes_groups: bool) -> Self {
+        let may_have_several = takes_groups && kind == AttemptKind::Regular;
+        Self { receipts: Vec::new(), is_open: true, kind, may_have_several, bytes: 0 }
+    }
+}
 
 pub(super) struct DestinationQueue {
     pub(super) tag: DestinationTag,
@@ -22,6 +47,10 @@ pub(super) struct DestinationQueue {
     pub(super) cursor: Option<Option<(u64, ReceiptId)>>,
     pub(super) page: VecDeque<Receipt>,
     pub(super) in_flight: HashMap<ReceiptId, (AttemptKind, WindowSlot)>,
+    /// The number of attempts that have these receipts.
+    pub(super) attempts: usize,
+    /// The number of receipts that are to go without a group next.
+    alone: usize,
     window: UploadWindow,
     /// The files of these attempts. Their versions go one by one, because an increment needs the
     /// earlier ones.
@@ -48,19 +77,47 @@ impl DestinationQueue {
             cursor,
             page: VecDeque::new(),
             in_flight: HashMap::new(),
+            attempts: 0,
+            alone: 0,
             window: UploadWindow::default(),
             files: HashSet::new(),
             check_at_ms: 0,
         }
     }
 
-    /// Records the start of an attempt, or returns false if the receipt must wait for another one.
-    pub(super) fn begin(&mut self, receipt: &Receipt, kind: AttemptKind) -> bool {
+    /// Adds the next receipt to a group, or puts it back and closes the group.
+    pub(super) fn add(&mut self, receipt: Receipt, group: &mut ReceiptGroup) {
+        let bytes = receipt.bundle.bytes;
+        let may_share = group.may_have_several
+            && self.alone == 0
+            && bytes <= IN_MEMORY_BYTES_MAX
+            && receipt.increment.is_none();
+        let fits = match group.receipts.is_empty() {
+            true => !may_share || self.in_flight.len() <= IN_FLIGHT_MAX,
+            false => may_share && group.bytes + bytes <= GROUP_BYTES_MAX,
+        };
+        if !(fits && self.begin(&receipt, group.kind)) {
+            self.page.push_front(receipt);
+            group.is_open = false;
+            return;
+        }
+        self.alone = self.alone.saturating_sub(1);
+        group.bytes += bytes;
+        group.receipts.push(receipt);
+        group.is_open = may_share && group.receipts.len() < GROUP_BUNDLES_MAX;
+    }
+
+    pub(super) fn retry_alone(&mut self, receipt: Receipt) {
+        self.alone += ALONE_PER_UNGROUPED;
+        self.page.push_front(receipt);
+    }
+
+    /// Records that a receipt is in flight, or returns false if it must wait for another one.
+    fn begin(&mut self, receipt: &Receipt, kind: AttemptKind) -> bool {
         let file = receipt.version.map(|version| version.file);
         let is_free = !self.in_flight.contains_key(&receipt.id)
             && file.is_none_or(|file| !self.files.contains(&file));
         let Some(slot) = is_free.then(|| self.window.begin(receipt.bundle.bytes)).flatten() else {
-            self.page.push_front(receipt.clone());
             return false;
         };
         self.files.extend(file);
@@ -68,8 +125,9 @@ impl DestinationQueue {
         true
     }
 
-    /// Records the end of an attempt, and returns its kind.
-    pub(super) fn end(&mut self, receipt: &Receipt, ended: &EndedAttempt) -> Option<AttemptKind> {
+    /// Records the result of a receipt, and returns the kind of its attempt.
+    pub(super) fn end(&mut self, ended: &EndedAttempt) -> Option<AttemptKind> {
+        let receipt = &ended.receipt;
         if let Some(version) = receipt.version {
             self.files.remove(&version.file);
         }

@@ -1,6 +1,6 @@
 //! Transport over HTTP: `POST /v1/courier/bundles` at the peer's address. The body is the bundle,
 //! and the headers contain the delivery's fields. A long bundle is sent in parts, which a later
-//! attempt continues.
+//! attempt continues. Small bundles share a request.
 //!
 //! The client follows no redirect and uses no proxy, because either would give the bundle to a node
 //! that its owner did not name. The peer cannot extend an attempt: each request ends when nothing
@@ -14,13 +14,16 @@ mod intermediary;
 mod peer;
 mod body;
 mod parts;
+mod group;
 #[cfg(test)]
 mod tests;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use data_encoding::BASE64;
+use parking_lot::Mutex;
 use reqwest::{Client, Method, RequestBuilder, Response};
 
 use self::body::BodyProgress;
@@ -30,9 +33,12 @@ use self::parts::{KnownOffsets, WHOLE_BYTES_MAX};
 use self::peer::{PeerName, PeerReply};
 use super::super::Peer;
 use super::checked::CheckedPieces;
-use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle};
+use super::{
+    BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle, SignedReply,
+};
 use crate::base::pace::Pace;
 use crate::key::{NodeKey, PublicKey, Signature};
+use crate::wire::group::GROUPS_HEADER;
 use crate::wire::{
     Delivery, HELD_HEADER, HeldBundle, JoinRequest, REPEATS_HEADER, ReceiptId, statement_in,
 };
@@ -44,6 +50,8 @@ pub struct HttpForwarder {
     clients: Arc<PeerClients>,
     timeout: Duration,
     offsets: Arc<KnownOffsets>,
+    /// The peers that have announced that they take groups.
+    group_takers: Arc<Mutex<HashSet<PublicKey>>>,
 }
 
 impl HttpForwarder {
@@ -51,7 +59,12 @@ impl HttpForwarder {
     /// bytes in flight take at the rate of [`Pace::DELIVERY`]. Reads the system's root certificates
     /// once; without any, `https` addresses cannot be reached.
     pub fn new(timeout: Duration) -> Result<Self, HttpSetupError> {
-        Ok(Self { clients: Arc::new(PeerClients::new()?), timeout, offsets: Arc::default() })
+        Ok(Self {
+            clients: Arc::new(PeerClients::new()?),
+            timeout,
+            offsets: Arc::default(),
+            group_takers: Arc::default(),
+        })
     }
 
     /// Redeems an invitation of `to` for `carrier`. The pinned key must confirm it.
@@ -107,6 +120,14 @@ impl Forwarder for HttpForwarder {
             }
             content => exchange.send_whole(content).await,
         }
+    }
+
+    fn takes_groups(&self, to: &Peer) -> bool {
+        self.group_takers.lock().contains(&to.public_key)
+    }
+
+    async fn forward_group(&self, group: Vec<OutboundBundle>) -> Vec<Option<SignedReply>> {
+        self.send_group(&group).await.unwrap_or_default()
     }
 }
 
@@ -187,7 +208,12 @@ impl Exchange<'_> {
     ) -> Result<PeerReply, ForwardError> {
         let reply = self.complete(progress, bytes, async {
             match request.send().await {
-                Ok(response) => self.peer.reply(response).await,
+                Ok(response) => {
+                    if response.headers().contains_key(GROUPS_HEADER) {
+                        self.forwarder.group_takers.lock().insert(self.delivery.destination);
+                    }
+                    self.peer.reply(response).await
+                }
                 Err(error) => Err(self.peer.unreachable(error)),
             }
         });

@@ -28,12 +28,11 @@ pub struct InboxDirectory {
     access: PrivateAccess,
 }
 
-/// The place of a bundle: `PEER/NAME`.
+/// The directory of a peer's bundles.
 pub struct InboxPlace<'a> {
     inbox: &'a InboxDirectory,
     pub directory: PinnedDirectory,
     pub peer: &'a str,
-    name: &'a str,
 }
 
 /// A new directory `.kept/PEER/TIME-ID`.
@@ -74,8 +73,8 @@ impl InboxDirectory {
         Ok(Self { root, staging, state: std::path::absolute(state)?, nodes, access })
     }
 
-    /// Returns the place of a bundle, unless its peer's directory belongs to a node.
-    pub fn place<'a>(&'a self, peer: &'a KeyName, name: &'a str) -> anyhow::Result<InboxPlace<'a>> {
+    /// Returns the directory of a peer, unless it belongs to a node.
+    pub fn place<'a>(&'a self, peer: &'a KeyName) -> anyhow::Result<InboxPlace<'a>> {
         let peer = peer.as_str();
         let directory = subdirectory(&self.root, peer, SHARED)?;
         let real = directory.join("").canonicalize()?;
@@ -85,14 +84,14 @@ impl InboxDirectory {
             !is_of_node(&directory, &self.nodes) && !self.state.ancestors().any(is_here),
             "`{peer}` in the inbox has the data of a node; name another inbox"
         );
-        Ok(InboxPlace { inbox: self, directory, peer, name })
+        Ok(InboxPlace { inbox: self, directory, peer })
     }
 }
 
 impl InboxPlace<'_> {
-    pub fn check_replaceable(&self) -> anyhow::Result<()> {
-        check_replaceable(&self.directory.join(self.name), &self.inbox.nodes)
-            .with_context(|| format!("cannot replace `{}/{}`", self.peer, self.name))
+    pub fn check_replaceable(&self, name: &str) -> anyhow::Result<()> {
+        check_replaceable(&self.directory.join(name), &self.inbox.nodes)
+            .with_context(|| format!("cannot replace `{}/{name}`", self.peer))
     }
 
     pub fn create_kept(
@@ -121,29 +120,30 @@ impl InboxPlace<'_> {
         }
     }
 
-    /// Moves `new` here, and returns when its name is on disk.
+    /// Moves `new` here. Its `name` is on disk after a flush of the directory.
     pub fn fill(
         &self,
+        name: &str,
         new: &Path,
         mut reservation: InboxReservation<'_>,
         now_ms: u64,
     ) -> anyhow::Result<()> {
-        let path = self.directory.join(self.name);
-        let context = || format!("cannot create `{}/{}`", self.peer, self.name);
+        let path = self.directory.join(name);
+        let context = || format!("cannot create `{}/{name}`", self.peer);
         if if_exists(fs::symlink_metadata(&path))?.is_none() {
             rename_new(new, &path).with_context(context)?;
             reservation.commit();
         } else if TreeLikeness::of(new, &path) != TreeLikeness::Identical {
             let KeptDirectory { directory: kept, path: of_kept } =
                 self.create_kept(&mut reservation, now_ms)?;
-            if let Err(error) = replace(new, &path, &kept.join(self.name)) {
+            if let Err(error) = replace(new, &path, &kept.join(name)) {
                 self.remove_unused(&of_kept);
                 return Err(error).with_context(context);
             }
             reservation.commit();
             kept.flush()?;
         }
-        Ok(self.directory.flush()?)
+        Ok(())
     }
 }
 

@@ -114,7 +114,7 @@ impl FolderPublisher<'_> {
         let name = &manifest.head.name;
         peers.named(&self.peer).context(NO_PEER)?;
         let marked = self.marked.as_ref().map_err(|error| anyhow!("{error:#}"))?;
-        let place = &marked.directory.place(&self.peer, name)?;
+        let place = &marked.directory.place(&self.peer)?;
         let (_guard, staging) = marked.directory.staging.create_unique(TEMPORARY)?;
         let mut site = InboxSite {
             place,

@@ -1,6 +1,7 @@
 //! Records of the folders that travel as increments, on their carrier and on their destination.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
 
 use compute_folders::{
     IncrementContent, IncrementManifest, IncrementSpan, IncrementState, MergedEntries, SentFolder,
@@ -65,6 +66,24 @@ impl StoredIncrement {
 }
 
 impl CourierStore {
+    /// Makes a change after which the records of folders in memory are outdated.
+    pub(super) fn revise<T>(
+        &self,
+        edit: impl FnOnce(&mut CourierChange<'_>) -> Result<T, CourierStoreError>,
+    ) -> Result<T, CourierStoreError> {
+        let result = self.change(edit);
+        self.note_revision();
+        result
+    }
+
+    pub(super) fn note_revision(&self) {
+        self.revision.fetch_add(1, Ordering::SeqCst);
+    }
+
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::SeqCst)
+    }
+
     pub(crate) fn path_of(&self, increment: &StoredIncrement) -> PathBuf {
         StoredIncrement::path_in(&self.directory, &increment.bundle, increment.is_pruned)
     }

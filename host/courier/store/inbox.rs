@@ -10,7 +10,7 @@ use super::{CourierChange, CourierStore, CourierStoreError, blob_of, decode, key
 use crate::key::PublicKey;
 use crate::proof::Blob;
 use crate::storage::{KeyValue, StagedFile, StorageError, WrittenFile, encode};
-use crate::wire::{Acknowledgement, BundleName, CLOCK_SET_MS, IdPrefix, ReceiptId};
+use crate::wire::{Acknowledgement, BundleName, CLOCK_SET_MS, Delivery, IdPrefix, ReceiptId};
 
 /// Number of expired records that one new bundle removes.
 const EXPIRED_AT_ONCE: usize = 4;
@@ -31,6 +31,33 @@ impl Received {
     }
 }
 
+/// A bundle that has arrived, and the records to store with it.
+pub struct NewBundle {
+    pub bundle: WrittenFile,
+    pub stated: StatedFile,
+    pub unpublished: Option<UnpublishedBundle>,
+    pub acknowledgement: Acknowledgement,
+}
+
+impl NewBundle {
+    fn to_record(&self) -> Received {
+        let StatedFile { name, version, increment } = &self.stated;
+        let delivery = self.acknowledgement.delivery();
+        Received {
+            bundle: blob_of(&self.bundle),
+            sender: delivery.sender.clone(),
+            hops: delivery.hops,
+            expires_ms: delivery.expires_ms,
+            stored_ms: self.acknowledgement.stored_ms(),
+            acknowledgement: self.acknowledgement.to_bytes(),
+            is_stored: true,
+            name: name.clone(),
+            version: *version,
+            increment: *increment,
+        }
+    }
+}
+
 impl CourierStore {
     /// Creates a file for the bytes of a bundle that is being received.
     pub(crate) fn stage_received(&self) -> Result<StagedFile, CourierStoreError> {
@@ -45,40 +72,28 @@ impl CourierStore {
         self.get(&keys::received(carrier, id))
     }
 
-    /// Stores a received bundle and returns when it is on disk. Returns the stored record, and
+    /// Stores received bundles and returns when they are on disk. Returns each stored record, and
     /// whether it is this one: of several concurrent deliveries, the first one wins.
-    pub fn receive(
+    pub(crate) fn receive(
         &self,
-        bundle: WrittenFile,
-        StatedFile { name, version, increment }: StatedFile,
-        unpublished: Option<UnpublishedBundle>,
-        acknowledgement: &Acknowledgement,
-    ) -> Result<(Received, bool), CourierStoreError> {
-        let delivery = acknowledgement.delivery();
-        let received = Received {
-            bundle: blob_of(&bundle),
-            sender: delivery.sender.clone(),
-            hops: delivery.hops,
-            expires_ms: delivery.expires_ms,
-            stored_ms: acknowledgement.stored_ms(),
-            acknowledgement: acknowledgement.to_bytes(),
-            is_stored: true,
-            name,
-            version,
-            increment,
-        };
-        let (carrier, id) = (&delivery.carrier, &delivery.receipt);
-        let key = keys::received(carrier, id);
+        new: Vec<NewBundle>,
+    ) -> Result<Vec<(Received, bool)>, CourierStoreError> {
         let _no_gc = self.bundle_gc.read();
-        if let Some(first) = self.get(&key)? {
-            // The first record may not be on disk yet.
-            self.flush()?;
-            return Ok((first, false));
+        let (mut bundles, mut records) = (Vec::new(), Vec::new());
+        for new in new {
+            let received = new.to_record();
+            let Delivery { carrier, receipt, .. } = *new.acknowledgement.delivery();
+            let first = self.received(&carrier, &receipt)?;
+            if first.is_none() {
+                bundles.push((new.bundle, SidecarRecord::Received(received.clone()).to_record()));
+            }
+            records.push((carrier, receipt, first, received, new.unpublished));
         }
-        self.received
-            .store(vec![(bundle, SidecarRecord::Received(received.clone()).to_record())])?;
-        self.change(|change| {
-            if let Some(first) = change.get(&key)? {
+        self.received.store(bundles)?;
+        self.change_each(records, |change, (carrier, id, first, received, unpublished)| {
+            let (carrier, id) = (&carrier, &id);
+            // The first record waits for the sync too, because it may not be on disk yet.
+            if let Some(first) = first.or(change.get(&keys::received(carrier, id))?) {
                 return Ok((first, false));
             }
             change.add_received(carrier, id, &received)?;

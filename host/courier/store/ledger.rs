@@ -54,10 +54,7 @@ struct UnarchivedAck {
 }
 
 impl CourierStore {
-    /// Removes the acknowledged receipt from the queue, credits `credit` for it, and records the
-    /// destination's circuit breaker. All of this is one change, on disk on return. If `breaker` is
-    /// given, the call also counts an attempt. Returns the credit, which is 0 for bytes that were
-    /// credited before; `None` if the receipt does not exist (any more).
+    #[cfg(test)]
     pub(crate) fn acknowledge(
         &self,
         reply: &VerifiedReply,
@@ -65,7 +62,20 @@ impl CourierStore {
         now_ms: u64,
         breaker: Option<&BreakerRecord>,
     ) -> Result<Option<u64>, CourierStoreError> {
-        self.change(|change| {
+        Ok(self.acknowledge_all([(reply, credit)], now_ms, breaker)?[0])
+    }
+
+    /// Removes each acknowledged receipt from the queue, credits its amount, and records the
+    /// destination's circuit breaker. That is one change for each, on disk on return. If `breaker`
+    /// is given, each counts as an attempt. Returns the credits: 0 for bytes that were credited
+    /// before, and `None` for a receipt that does not exist (any more).
+    pub(crate) fn acknowledge_all<'a>(
+        &self,
+        replies: impl IntoIterator<Item = (&'a VerifiedReply, u64)>,
+        now_ms: u64,
+        breaker: Option<&BreakerRecord>,
+    ) -> Result<Vec<Option<u64>>, CourierStoreError> {
+        self.change_each(replies, |change, (reply, credit)| {
             if let Some(breaker) = breaker {
                 change.tally.attempts += 1;
                 let key = keys::breaker(DestinationTag::of(breaker.destination.as_ref()));

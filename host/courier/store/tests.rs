@@ -171,9 +171,9 @@ impl StoreModel {
         let bundle = std::fs::read(store.bundles.path(&receipt.bundle.blake3)).unwrap();
         let mut staged = store.stage_received().unwrap();
         staged.write(&bundle).unwrap();
-        let (_, is_new) = store
-            .receive(staged.finish().unwrap(), StatedFile::default(), None, &acknowledgement)
-            .unwrap();
+        let (bundle, stated) = (staged.finish().unwrap(), StatedFile::default());
+        let new = NewBundle { bundle, stated, unpublished: None, acknowledgement };
+        let (_, is_new) = store.receive(vec![new]).unwrap().remove(0);
         assert_eq!(is_new, self.received.insert(receipt.id));
     }
 

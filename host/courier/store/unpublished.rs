@@ -42,6 +42,18 @@ impl CourierStore {
         Ok(next.transpose()?.and_then(|(key, _)| keys::carrier_and_id_in(&key)))
     }
 
+    /// Removes the records of bundles that are in the inbox now.
+    pub(crate) fn mark_published(
+        &self,
+        carrier: &PublicKey,
+        ids: impl IntoIterator<Item = ReceiptId>,
+    ) -> Result<(), CourierStoreError> {
+        self.change(|change| {
+            ids.into_iter().for_each(|id| change.remove(keys::unpublished(carrier, &id)));
+            Ok(())
+        })
+    }
+
     /// Replaces or removes the record, unless the bundle was dropped meanwhile.
     pub(crate) fn update_unpublished(
         &self,
