@@ -171,7 +171,7 @@ impl<'a> ResultOrigin<'a> {
     fn paths(&self, source: &Path, file: Option<&RealFile>, result: &Path) -> Vec<OriginFact> {
         let with_args = |path: &Path| [path.as_os_str().as_encoded_bytes(), self.args].join(&0);
         let Some(file) = file else { return vec![OriginFact::Path(with_args(source))] };
-        let directory = self.real.directory_of(result);
+        let directory = self.real.directory_of(result).ok();
         let is_beside =
             directory.as_ref().is_some_and(|it| it.metadata.dev() == file.metadata.dev());
         if !is_beside && is_on_other_medium(file, result) {
@@ -179,7 +179,7 @@ impl<'a> ResultOrigin<'a> {
         }
         let mut facts = vec![OriginFact::Path(with_args(&file.path))];
         // A link stands for itself, because tools such as git-annex point it to each new version.
-        if let Some((from, to)) = directory.zip(self.real.entry(source)) {
+        if let Some((from, to)) = directory.zip(self.real.entry(source).ok()) {
             facts.push(OriginFact::RelativePath(with_args(&path_from(&from.path, &to))));
         }
         facts

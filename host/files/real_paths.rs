@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::ffi::OsString;
 use std::fs::Metadata;
+use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,8 +25,8 @@ pub struct RealFile {
 pub struct RealPaths(RefCell<HashMap<OsString, Arc<RealFile>>>);
 
 impl RealFile {
-    fn at(path: &Path) -> Option<Self> {
-        Some(Self { metadata: path.metadata().ok()?, path: path.canonicalize().ok()? })
+    fn at(path: &Path) -> io::Result<Self> {
+        Ok(Self { metadata: path.metadata()?, path: path.canonicalize()? })
     }
 
     /// Returns the device and the inode.
@@ -35,32 +36,32 @@ impl RealFile {
 }
 
 impl RealPaths {
-    pub fn directory_of(&self, path: &Path) -> Option<Arc<RealFile>> {
+    pub fn directory_of(&self, path: &Path) -> io::Result<Arc<RealFile>> {
         let (directory, mut known) = (directory_of(path), self.0.borrow_mut());
         if let Some(real) = known.get(directory.as_os_str()) {
-            return Some(real.clone());
+            return Ok(real.clone());
         }
         if known.len() >= DIRECTORIES_MAX {
             known.clear();
         }
         let real = Arc::new(RealFile::at(directory)?);
         known.insert(directory.into(), real.clone());
-        Some(real)
+        Ok(real)
     }
 
     /// Resolves the directories of a path, but not its last name, which need not exist.
-    pub fn entry(&self, path: &Path) -> Option<PathBuf> {
+    pub fn entry(&self, path: &Path) -> io::Result<PathBuf> {
         match path.file_name() {
-            Some(name) => Some(self.directory_of(path)?.path.join(name)),
-            None => path.canonicalize().ok(),
+            Some(name) => Ok(self.directory_of(path)?.path.join(name)),
+            None => path.canonicalize(),
         }
     }
 
     pub fn file(&self, path: &Path) -> Option<RealFile> {
         let metadata = path.symlink_metadata().ok()?;
         match metadata.is_file() {
-            true => Some(RealFile { path: self.entry(path)?, metadata }),
-            false => RealFile::at(path),
+            true => Some(RealFile { path: self.entry(path).ok()?, metadata }),
+            false => RealFile::at(path).ok(),
         }
     }
 }

@@ -65,7 +65,7 @@ impl UsedFiles {
 
     fn name_of(path: &Path, real: &RealPaths) -> Option<([u64; 2], String)> {
         let name = path.file_name().and_then(OsStr::to_str)?;
-        Some((real.directory_of(path)?.id(), fold_case(name)))
+        Some((real.directory_of(path).ok()?.id(), fold_case(name)))
     }
 }
 

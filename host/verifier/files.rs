@@ -1,7 +1,5 @@
 //! Finds and hashes the user's files.
 
-use std::cell::RefCell;
-use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::fs::{self, FileType};
 use std::io;
@@ -12,6 +10,7 @@ use anyhow::{Context as _, ensure};
 use compute_base::digest::Digest;
 use compute_base::private_file::open_regular;
 use compute_base::storage::digest_of;
+use compute_files::RealPaths;
 use compute_files::inputs::{InputFile, InputFilter, WantedFiles};
 use compute_interface::exclude::{is_system_file, is_unreadable};
 use compute_layout::ResultLayout;
@@ -36,25 +35,7 @@ pub fn has_digest(path: &Path, digest: Digest) -> anyhow::Result<bool> {
 
 /// Resolves the directory of a file. A link keeps its own name.
 pub fn absolute(file: impl AsRef<Path>) -> io::Result<PathBuf> {
-    ResolvedDirectories::default().absolute(file.as_ref())
-}
-
-/// Does the same as [`absolute`] for many files, and resolves each directory once.
-#[derive(Default)]
-pub struct ResolvedDirectories(RefCell<HashMap<PathBuf, PathBuf>>);
-
-impl ResolvedDirectories {
-    pub fn absolute(&self, file: &Path) -> io::Result<PathBuf> {
-        let mut known = self.0.borrow_mut();
-        let directory = match known.entry(file.with_file_name(".")) {
-            Entry::Occupied(known) => known.into_mut(),
-            Entry::Vacant(new) => {
-                let resolved = new.key().canonicalize()?;
-                new.insert(resolved)
-            }
-        };
-        Ok(directory.join(file.file_name().unwrap_or_default()))
-    }
+    RealPaths::default().entry(file.as_ref())
 }
 
 pub fn is_same_path(one: &Path, other: &Path) -> bool {

@@ -8,7 +8,8 @@ use anyhow::{Context as _, ensure};
 
 use crate::directory::names_of;
 use crate::evidence::{Evidence, EvidenceKind};
-use crate::files::{FileIndex, ResolvedDirectories, blob_at, candidates, stem_of};
+use crate::files::{FileIndex, blob_at, candidates, stem_of};
+use compute_files::RealPaths;
 use compute_files::inputs::{InputFile, InputFilter, NoInputs, WantedFiles, path_ends, sources_of};
 use compute_proof::Blob;
 
@@ -21,7 +22,7 @@ pub struct OwnInputs {
     places: HashMap<PathBuf, PathBuf>,
     /// The files without a result, by their absolute paths.
     waiting: BTreeMap<PathBuf, PathBuf>,
-    directories: ResolvedDirectories,
+    directories: RealPaths,
 }
 
 impl OwnInputs {
@@ -41,8 +42,8 @@ impl OwnInputs {
         };
         let names = files.iter().filter_map(|file| file.below.file_name()).map(OsStr::to_owned);
         let place = |file: &InputFile| (lower_case(&file.below), file.source.clone());
-        let directories = ResolvedDirectories::default();
-        let waiting = expected.into_iter().map(|it| Ok((directories.absolute(&it)?, it)));
+        let directories = RealPaths::default();
+        let waiting = expected.into_iter().map(|it| Ok((directories.entry(&it)?, it)));
         Ok(Self {
             top: top.to_owned(),
             filter: filter.clone(),
@@ -60,7 +61,7 @@ impl OwnInputs {
 
     /// Stops expecting a result for a file, or for those below a directory.
     pub(crate) fn remove(&mut self, path: &Path) {
-        let Ok(path) = self.directories.absolute(path) else { return };
+        let Ok(path) = self.directories.entry(path) else { return };
         let below = self.waiting.range(path.clone()..).map(|(file, _)| file.clone());
         for file in below.take_while(|file| file.starts_with(&path)).collect::<Vec<_>>() {
             self.waiting.remove(&file);
@@ -103,7 +104,7 @@ impl OwnInputs {
             let rank = |file: &&PathBuf| {
                 let exact = labels.iter().position(|label| label.file_name() == file.file_name());
                 let is_waiting =
-                    self.directories.absolute(file).is_ok_and(|it| self.waiting.contains_key(&it));
+                    self.directories.entry(file).is_ok_and(|it| self.waiting.contains_key(&it));
                 (exact.unwrap_or(labels.len()), !is_waiting, *file != *input)
             };
             match found.iter().min_by_key(rank) {
@@ -116,7 +117,7 @@ impl OwnInputs {
 
     /// Fails if a result such as `out/jan/a` has read other inputs than `jan/a`, which exists.
     fn check_place(&self, label: &Path, read: &[PathBuf]) -> anyhow::Result<()> {
-        let absolute = |file| self.directories.absolute(file);
+        let absolute = |file| self.directories.entry(file);
         // Among the inputs, an output would be taken for one.
         if read.is_empty() || absolute(label)?.starts_with(absolute(&self.top)?) {
             return Ok(());
