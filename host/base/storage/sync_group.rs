@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use super::StorageError;
 use crate::{pause, private_file};
@@ -14,6 +15,13 @@ const SINGLE_FILES_MAX: usize = 4;
 /// F2FS, overlayfs and tmpfs. That of FUSE, for example, does not reach the disk.
 const SYNCED_AS_A_WHOLE: [u32; 6] =
     [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x794c_7630, 0x0102_1994];
+
+/// Before Linux 5.8, `syncfs` succeeds although a write has failed.
+static SYNCFS_REPORTS_FAILURES: LazyLock<bool> = LazyLock::new(|| {
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    let mut numbers = release.split(['.', '-']).map(|number| number.parse::<u32>().ok());
+    (numbers.next().flatten(), numbers.next().flatten()) >= (Some(5), Some(8))
+});
 
 /// Keeps only a few files open, however many are added.
 #[derive(Default)]
@@ -32,8 +40,9 @@ impl SyncGroup {
             return Ok(());
         }
         self.is_whole_disk = self.is_whole_disk
-            || rustix::fs::fstatfs(&file)
-                .is_ok_and(|disk| SYNCED_AS_A_WHOLE.contains(&(disk.f_type as u32)));
+            || *SYNCFS_REPORTS_FAILURES
+                && rustix::fs::fstatfs(&file)
+                    .is_ok_and(|disk| SYNCED_AS_A_WHOLE.contains(&(disk.f_type as u32)));
         if self.is_whole_disk { Ok(()) } else { file.sync_all().map_err(StorageError::at(path)) }
     }
 
