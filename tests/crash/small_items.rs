@@ -25,21 +25,21 @@ fn a_batch_looks_at_each_file_only_a_few_times() {
 }
 
 #[test]
-fn a_call_starts_no_thread_and_opens_few_files() {
+fn a_call_starts_no_thread_and_reads_no_name() {
     let here = Workplace::in_memory();
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
     let count = move |_: &_| _ = counted.fetch_add(1, Ordering::Relaxed);
-    let watched = [libc::SYS_clone, libc::SYS_clone3, libc::SYS_openat];
+    let watched = [libc::SYS_clone, libc::SYS_clone3];
     let node = watch(&watched, count, || TestNode::start_in(&here)).expect("seccomp can notify");
     node.add_module("copy", COPY);
     let call = |number: usize| node.post("/v1/slices?module=copy", number.to_string().as_bytes());
     call(999);
+    std::fs::remove_file(here.path("node-data/state/modules/names/copy")).unwrap();
     let before = calls.load(Ordering::Relaxed);
     let proofs = Vec::from_iter((0..200).map(|number| call(number).json()["proof"].clone()));
-    // The lock of the proofs, and the cache of outputs.
-    let each = (calls.load(Ordering::Relaxed) - before) / proofs.len();
-    assert!(each <= 2, "{each}");
+    let threads = calls.load(Ordering::Relaxed) - before;
+    assert!(threads < proofs.len() / 4, "{threads}");
 
     // The index on disk has none of these proofs.
     drop(node);
