@@ -26,8 +26,9 @@ const JOURNAL_BYTES_MAX: u64 = 8_192 * LINE_BYTES as u64;
 const CHECK_EVERY: u64 = 32;
 
 /// Text files with a digest on each line, the newest last. There is a list for each first byte of a
-/// digest, so that a lookup reads little. New digests first go to one *journal*, so that an addition
-/// writes little. A lookup distributes that to the lists, and so does an addition that fills it.
+/// digest, so that a lookup reads little. New digests first go to one *journal*, so that an
+/// addition writes little. A lookup distributes that to the lists, and so does an addition that
+/// fills it.
 pub struct MadeFiles {
     directory: PathBuf,
     /// Releases up to 0.6.0 had only this file.

@@ -35,8 +35,8 @@ pub struct ResultOrigin<'a> {
     files: &'a [Digest],
 }
 
-/// While this exists, another command waits to claim a result in the same directory, and new files are
-/// [narrowed](ResultOrigin::narrow).
+/// While this exists, another command waits to claim a result in the same directory, and new files
+/// are [narrowed](ResultOrigin::narrow).
 #[must_use]
 pub struct ResultClaim<'a> {
     _lock: Option<LockedFile>,

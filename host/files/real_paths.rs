@@ -1,4 +1,4 @@
-//! `RealPaths`: paths without links. Most files have neighbours, so each directory is resolved once.
+//! `RealPaths`: paths without links. Each directory is resolved once for all its files.
 
 use std::cell::RefCell;
 use std::collections::HashMap;

@@ -38,6 +38,7 @@ impl<'scope, 'env, R: Send + 'scope> OrderedPool<'scope, 'env, R> {
     }
 
     pub fn add(&mut self, work: impl FnOnce() -> R + Send + 'scope) {
+        // No owner: the channel has the result of one function.
         let (sender, result) = sync_channel(1);
         self.results.push_back(result);
         let mut backlog = self.backlog.lock();

@@ -66,7 +66,7 @@ struct LoadedPage {
 }
 
 /// A scan in progress.
-struct PageScan<'a> {
+struct RecordScan<'a> {
     keys: Range<&'a [u8]>,
     start: ScanStart,
     count: usize,
@@ -109,7 +109,7 @@ impl RecordPages {
         count: usize,
     ) -> io::Result<Vec<KeyValue>> {
         self.make_room()?;
-        let mut scan = PageScan { keys, start, count, found: Vec::new() };
+        let mut scan = RecordScan { keys, start, count, found: Vec::new() };
         if !scan.keys.is_empty() {
             self.root.scan(Some(self.below_root), &mut scan, &mut self.store)?;
         }
@@ -210,7 +210,7 @@ impl LoadedPage {
     fn scan(
         &mut self,
         below: Option<u8>,
-        scan: &mut PageScan<'_>,
+        scan: &mut RecordScan<'_>,
         store: &mut PageStore,
     ) -> io::Result<()> {
         let mut rest = (Included(scan.keys.start.into()), Excluded(IVec::from(scan.keys.end)));
