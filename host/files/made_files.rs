@@ -33,13 +33,15 @@ pub struct MadeFiles {
     directory: PathBuf,
     /// Releases up to 0.6.0 had only this file.
     journal: PathBuf,
-    /// The journal and the lock of the last result, by their paths.
-    open_files: RefCell<[Option<(PathBuf, Arc<File>)>; 2]>,
+    /// The journal and the lock of the last result.
+    open_files: RefCell<[Option<FileAtPath>; 2]>,
     /// The digests that this command has read.
     known: RefCell<HashSet<Digest>>,
     last_added: RefCell<Vec<Digest>>,
     additions: Cell<u64>,
 }
+
+type FileAtPath = (PathBuf, Arc<File>);
 
 /// The use of a locked file, and its index in [`MadeFiles::open_files`].
 #[derive(Clone, Copy)]

@@ -37,13 +37,13 @@ fn a_call_starts_no_thread_and_reads_no_name() {
     call(999);
     std::fs::remove_file(here.path("node-data/state/modules/names/copy")).unwrap();
     let before = calls.load(Ordering::Relaxed);
-    let proofs = Vec::from_iter((0..200).map(|number| call(number).json()["proof"].clone()));
+    let proofs = Vec::from_iter((0..200).map(|number| call(number).json()));
     let threads = calls.load(Ordering::Relaxed) - before;
     assert!(threads < proofs.len() / 4, "{threads}");
 
     // The index on disk has none of these proofs.
     drop(node);
     let listed = here.run("list --max 200 --json").json();
-    let ids = listed.iter().rev().map(|run| &run["slice_id"]);
-    assert!(ids.eq(proofs.iter().map(|proof| &proof["slice_id"])));
+    let id = |run: &serde_json::Value| run["slice_id"].as_str().unwrap().to_owned();
+    assert_eq!(Vec::from_iter(listed.iter().rev().map(id)), Vec::from_iter(proofs.iter().map(id)));
 }
