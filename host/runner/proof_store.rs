@@ -19,8 +19,8 @@ use std::{io, iter};
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{
-    Database, KeyOrder, RecordSchema as _, RecordTree, SharedDatabase, StorageError, StoreHealth,
-    Transaction, decode, if_exists, warn,
+    KeyOrder, RecordTree, SharedDatabase, StorageError, StoreHealth, Transaction, decode,
+    if_exists, warn,
 };
 use compute_jobs::job::{OwnerName, SliceId, Tenant};
 use compute_proof::{Agreement, SliceProof};
@@ -124,7 +124,7 @@ impl ProofStore {
     /// Fails if the store at `path` is damaged, and changes nothing.
     pub fn inspect(path: &Path) -> Result<(), StorageError> {
         if path.exists() {
-            Database::inspect(path, ProofTable::FORMER, |_| {})?;
+            SharedDatabase::<ProofTable>::inspect(path)?;
         }
         let path = path.with_extension("recent");
         let recent = private_file::open_regular(&path).and_then(|file| RecentProofs::read(&file));

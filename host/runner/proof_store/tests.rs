@@ -4,7 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use compute_base::digest::Digest;
 use compute_base::key::NodeKey;
-use compute_base::storage::WriteBatch;
+use compute_base::storage::{Database, RecordSchema as _, WriteBatch};
 use compute_proof::{Blob, Claim, Job, Observed};
 use compute_sandbox::limits::{Limits, Usage};
 use compute_sandbox::{Execution, Outcome};

@@ -49,7 +49,7 @@ fn a_missing_tmpdir_leaves_stores_unchecked() {
         ran.is_error("TMPDIR");
         let [problems, unchecked] =
             ["problems", "unchecked"].map(|key| ran.json()[0][key].as_array().unwrap().len());
-        assert_eq!((problems, unchecked), (0, 3), "{ran:?}");
+        assert_eq!((problems, unchecked), (0, 2), "the proofs need no copy: {ran:?}");
     }
     here.run("--data-dir copy fsck").output();
     flip_middle(&here, "proofs/log-1");

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
+use super::batch::WriteBatch;
 use super::end::{EndFile, LogEnd};
 use super::log::{BatchLog, generation_of};
 use super::of_store;
@@ -20,12 +21,20 @@ pub struct DatabaseFiles<'a>(pub &'a Path);
 impl DatabaseFiles<'_> {
     /// Reads the log, and fails if it is damaged. Another process may write to it.
     pub fn check_log(self) -> Result<(), StorageError> {
+        self.read_log(|_| Ok(()))
+    }
+
+    /// Does the same, and gives each batch to `each`.
+    pub(super) fn read_log(
+        self,
+        each: impl FnMut(&WriteBatch) -> io::Result<()>,
+    ) -> Result<(), StorageError> {
         let io = of_store(self.0);
         let end = LogEnd::read(self.0).map_err(io)?;
         let Some(log) = BatchLog::open(self.0, end, false).map_err(io)? else {
             return end.map_or(Ok(()), |_| Err(self.without_log()));
         };
-        let survey = log.read(|_| Ok(())).map_err(io)?;
+        let survey = log.read(each).map_err(io)?;
         if survey.is_newer {
             return Err(StorageError::Version { path: self.0.to_owned() });
         }

@@ -48,12 +48,10 @@ type FormerRecords = Result<NewLog, StorageError>;
 /// Makes sure that the database has the current layout. Returns whether its log is new.
 pub fn prepare(path: &Path, layout: FormerLayout) -> Result<bool, StorageError> {
     let (io, db) = (of_store(path), path.join("db"));
-    let mut start = Vec::new();
-    let read_start = |file: File| file.take(STUB.len() as u64).read_to_end(&mut start);
-    let has_db = if_exists(File::open(&db).and_then(read_start)).map_err(io)?.is_some();
+    let start = start_of(&db).map_err(io)?;
     let mut is_new = false;
-    if start != STUB {
-        if let Some(log) = first_log(path, layout, has_db)? {
+    if start.as_deref() != Some(STUB) {
+        if let Some(log) = first_log(path, layout, start.is_some())? {
             log.install().and_then(|_| private_file::sync_directory_of(path)).map_err(io)?;
             is_new = true;
         }
@@ -70,6 +68,19 @@ pub fn prepare(path: &Path, layout: FormerLayout) -> Result<bool, StorageError> 
     }
     restore_log(path).map_err(io)?;
     Ok(is_new)
+}
+
+/// Returns whether the database has a log, and no records outside it.
+pub fn is_complete(path: &Path) -> io::Result<bool> {
+    Ok(start_of(&path.join("db"))?.as_deref() == Some(STUB) && BatchLog::newest(path)?.is_some())
+}
+
+/// Returns as many bytes of sled's file as the stub has.
+fn start_of(db: &Path) -> io::Result<Option<Vec<u8>>> {
+    let Some(file) = if_exists(File::open(db))? else { return Ok(None) };
+    let mut start = Vec::new();
+    file.take(STUB.len() as u64).read_to_end(&mut start)?;
+    Ok(Some(start))
 }
 
 /// Replaces a damaged log if 0.6.0 or 0.7.0 has left a whole index, which had a value in sled for

@@ -1,5 +1,5 @@
 //! `SharedDatabase`: a database that many processes use at once. It has the log of a
-//! [`Database`](super::Database), and a tree as its index.
+//! [`Database`], and a tree as its index.
 //!
 //! A read takes no lock, and sees only durable batches. A write locks `NAME.lock` for one batch.
 //! Both read only the paths to their records, so neither costs more in a large database. The index
@@ -25,7 +25,7 @@ use super::batch::WriteBatch;
 use super::files::{DatabaseFiles, unused_path};
 use super::migration::{self, FormerLayout};
 use super::recovery::{self, LOSS_KEY, Recovered};
-use super::{is_log_sparse, of_store, warn_of_loss};
+use super::{Database, is_log_sparse, of_store, warn_of_loss};
 use crate::storage::health::{DiskWatch, FirstFailure, StoreHealth};
 use crate::storage::{StorageError, reserve, warn};
 use crate::{file_lock, pause, private_file};
@@ -97,6 +97,22 @@ impl<S: RecordSchema> SharedDatabase<S> {
         let aside = unused_path(path, label);
         DatabaseFiles(path).rename(&aside)?;
         database.prepare().map(|()| (database, Some((aside, finding))))
+    }
+
+    /// Fails if the log of the database at `path` is damaged, or has a loss that is not accepted.
+    /// Changes nothing, and the database may be in use.
+    pub fn inspect(path: &Path) -> Result<(), StorageError> {
+        if !migration::is_complete(path).map_err(of_store(path))? {
+            return Database::inspect(path, S::FORMER, |_| {});
+        }
+        let mut loss = None;
+        DatabaseFiles(path).read_log(|batch| {
+            for (_, text) in batch.changes().filter(|(key, _)| *key == LOSS_KEY) {
+                loss = text.map(|text| String::from_utf8_lossy(text).into_owned());
+            }
+            Ok(())
+        })?;
+        loss.map_or(Ok(()), |message| Err(StorageError::Failed { path: path.to_owned(), message }))
     }
 
     /// Gives `read` the durable records. It is called again after the repair of damage.

@@ -202,6 +202,23 @@ fn no_batch_goes_to_a_log_that_was_replaced() {
 }
 
 #[test]
+fn an_inspection_finds_damage_and_a_loss_until_it_is_accepted() {
+    let (_directory, path) = place();
+    let inspect = || SharedDatabase::<PlainSchema>::inspect(&path).map_err(|it| it.to_string());
+    let database = open(&path);
+    put(&database, 0..10, Some(b"value"));
+    assert_eq!(inspect(), Ok(()));
+
+    database.write(|records| records.insert(LOSS_KEY, b"7 bytes are lost")).unwrap();
+    assert!(inspect().unwrap_err().contains("7 bytes are lost"));
+    database.scrub().unwrap();
+    assert_eq!(inspect(), Ok(()));
+
+    flip(&path.join("log-1"), 40);
+    assert!(inspect().unwrap_err().contains("is damaged or cut"));
+}
+
+#[test]
 fn a_purge_leaves_no_removed_key() {
     let (_directory, path) = place();
     let database = open(&path);
