@@ -487,7 +487,9 @@ impl<F: Forwarder> FlushRun<F> {
         let courier = self.courier.clone();
         let tags: Vec<DestinationTag> = self.queues.iter().map(|queue| queue.tag).collect();
         let archive = move || {
-            while is_done && courier.archive()? > 0 {}
+            if is_done {
+                courier.archive_all()?;
+            }
             Ok::<_, CourierError>((courier.store.tally(), courier.store.next_due_ms(&tags)?))
         };
         let (tally, next_due_ms) = blocking(archive).await??;

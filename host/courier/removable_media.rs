@@ -285,7 +285,7 @@ fn credit_acknowledgement(
     };
     let id = receipt.id;
     let credit = courier.settle(&[(receipt, reply)], &peer, None).map_err(CourierError::from)?[0];
-    while courier.archive().map_err(CourierError::from)? > 0 {}
+    courier.archive_all().map_err(CourierError::from)?;
     clear(directory, name)?;
     Ok(credit.map(|credit| CourierEvent::Credited { id, credit }))
 }

@@ -24,6 +24,12 @@ impl Courier {
         Ok(count)
     }
 
+    /// Returns when the archive has all acknowledgements from before the call.
+    pub(crate) fn archive_all(&self) -> Result<(), CourierStoreError> {
+        while self.archive()? == ARCHIVED_AT_ONCE {}
+        Ok(())
+    }
+
     fn record_rewards(&self) {
         if let Some(market) = &*self.market.lock() {
             self.record_rewards_in(market);

@@ -49,9 +49,9 @@ pub async fn list(
         ListFilter::Pending => list_receipts(courier, ReceiptState::Pending, reply).await?,
         ListFilter::Dead => list_receipts(courier, ReceiptState::Dead, reply).await?,
         ListFilter::Acknowledged => {
-            // The list reads the archive, which lags behind a running flush.
+            // The list reads the archive, which lags behind a running or killed flush.
             let archiver = courier.clone();
-            let archived = blocking(move || archiver.store.archive()).await?;
+            let archived = blocking(move || archiver.archive_all()).await?;
             let mut last = None;
             loop {
                 let (from, courier) = (last.take(), courier.clone());

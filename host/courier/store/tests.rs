@@ -70,7 +70,7 @@ fn staged(store: &CourierStore, bundle: &[u8]) -> WrittenFile {
     staged.finish().unwrap()
 }
 
-fn acknowledgement(receipt: &Receipt) -> Acknowledgement {
+pub fn acknowledgement(receipt: &Receipt) -> Acknowledgement {
     let delivery =
         Delivery::of(receipt, destination().public(), NodeKey::from_secret([1; 32]).public());
     Acknowledgement::sign(delivery, 7, &destination())
