@@ -450,6 +450,11 @@ impl Courier {
                 BundleStatus { is_unpublished, report: Some(report) }
             }
             None => {
+                // The first delivery of the bundle may still be on its way to the inbox.
+                if self.store.unpublished(carrier, id)?.is_some_and(|it| it.problem.is_none()) {
+                    let _slot = self.quotas.slot(carrier)?;
+                    self.publish_all(std::iter::once((delivery, &received)));
+                }
                 let is_unpublished = self.store.unpublished(carrier, id)?.is_some();
                 BundleStatus { is_unpublished, report: None }
             }
@@ -469,3 +474,6 @@ fn unusable(increment: &WrittenFile) -> impl Fn(io::Error) -> DeliveryRefusal + 
         None => DeliveryRefusal::WrongIncrement(error.to_string()),
     }
 }
+
+#[cfg(test)]
+mod tests;
