@@ -201,7 +201,7 @@ impl Courier {
         self.peers().of_key(&recipient).is_none().then_some(recipient)
     }
 
-    /// Records the result of each transfer. The credits share one sync.
+    /// Records the result of each transfer. The credits share one sync, and so do the repeats.
     fn record_all(
         &self,
         sent: Vec<SentReceipt>,
@@ -209,14 +209,14 @@ impl Courier {
         target: &AttemptTarget,
     ) -> Result<Vec<(Receipt, AttemptOutcome)>, CourierStoreError> {
         let AttemptTarget { to, breaker, .. } = target;
-        let (mut outcomes, mut acknowledged) = (Vec::new(), Vec::new());
+        let (mut outcomes, mut acknowledged, mut held) = (Vec::new(), Vec::new(), Vec::new());
         let mut results = results.into_iter();
         for SentReceipt { receipt, delivery, version } in sent {
             let outcome = match results.next().flatten() {
                 None => AttemptOutcome::Ungrouped,
                 Some(Ok(ForwardOutcome::Exported)) => AttemptOutcome::Exported,
                 Some(Ok(ForwardOutcome::Held { repeated })) => {
-                    self.end_repeat(&receipt, breaker)?;
+                    held.push(receipt.clone());
                     AttemptOutcome::Held { repeated }
                 }
                 Some(Ok(ForwardOutcome::Acknowledged(reply))) => {
@@ -237,6 +237,9 @@ impl Courier {
                 }
             };
             outcomes.push((receipt, outcome));
+        }
+        if !held.is_empty() {
+            self.end_repeats(&held, breaker)?;
         }
         if acknowledged.is_empty() {
             return Ok(outcomes);
@@ -307,8 +310,8 @@ async fn forward_all(
     match <[_; 1]>::try_from(outbound) {
         Ok([alone]) => vec![Some(forwarder.forward(alone).await)],
         Err(group) => {
-            let replies = forwarder.forward_group(group).await.into_iter();
-            replies.map(|reply| Some(Ok(ForwardOutcome::Acknowledged(reply?)))).collect()
+            let outcomes = forwarder.forward_group(group).await.into_iter();
+            outcomes.map(|outcome| outcome.map(Ok)).collect()
         }
     }
 }

@@ -33,12 +33,12 @@ pub trait Forwarder: Send + Sync + 'static {
         false
     }
 
-    /// Makes one attempt for several small bundles to one peer. Returns the replies in their order.
-    /// A bundle without a reply has not failed: it is forwarded alone next.
+    /// Makes one attempt for several small bundles to one peer. Returns the results in their order.
+    /// A bundle without a result has not failed: it is forwarded alone next.
     fn forward_group(
         &self,
         _group: Vec<OutboundBundle>,
-    ) -> impl Future<Output = Vec<Option<SignedReply>>> + Send {
+    ) -> impl Future<Output = Vec<Option<ForwardOutcome>>> + Send {
         std::future::ready(Vec::new())
     }
 }
@@ -82,7 +82,7 @@ pub enum ForwardOutcome {
 }
 
 /// The statements of a destination that has stored a bundle. Its carrier must verify them.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedReply {
     /// Empty for an increment that refers to content which the destination lacks.
     pub acknowledgement: Vec<u8>,
@@ -91,27 +91,45 @@ pub struct SignedReply {
     pub status: Option<Vec<u8>>,
 }
 
-impl SignedReply {
+/// The reply to one delivery of a group. Its carrier must verify it.
+pub(crate) enum GroupedReply {
+    Nothing,
+    Stored(SignedReply),
+    /// A signed [`HeldBundle`](super::wire::HeldBundle).
+    Held(Vec<u8>),
+}
+
+impl GroupedReply {
     /// Appends the reply to the response to a group.
-    pub(crate) fn write(&self, body: &mut Vec<u8>) {
-        let [confirmation, status] =
-            [&self.confirmation, &self.status].map(|field| field.as_deref().unwrap_or_default());
-        group::write_fields(body, &[&self.acknowledgement, confirmation, status]);
+    pub fn write(&self, body: &mut Vec<u8>) {
+        let fields: [&[u8]; 4] = match self {
+            Self::Nothing => Default::default(),
+            Self::Stored(SignedReply { acknowledgement, confirmation, status }) => [
+                acknowledgement,
+                confirmation.as_deref().unwrap_or_default(),
+                status.as_deref().unwrap_or_default(),
+                &[],
+            ],
+            Self::Held(answer) => [&[], &[], &[], answer],
+        };
+        group::write_fields(body, &fields);
     }
 
     /// Reads the response to a group.
-    pub(crate) fn read_all(body: &[u8]) -> Option<Vec<Option<Self>>> {
+    pub fn read_all(body: &[u8]) -> Option<Vec<Self>> {
         let present = |field: &[u8]| (!field.is_empty()).then(|| field.to_vec());
-        let read = |[acknowledgement, confirmation, status]: [&[u8]; 3]| {
-            Some(Self {
-                acknowledgement: present(acknowledgement)?,
-                confirmation: present(confirmation),
-                status: present(status),
-            })
+        let read = |fields: [&[u8]; 4]| match fields.map(present) {
+            [Some(acknowledgement), confirmation, status, _] => {
+                Self::Stored(SignedReply { acknowledgement, confirmation, status })
+            }
+            [.., Some(answer)] => Self::Held(answer),
+            _ => Self::Nothing,
         };
         Some(group::read_fields(body)?.into_iter().map(read).collect())
     }
+}
 
+impl SignedReply {
     /// Returns the delivery that its destination has signed here.
     pub(crate) fn delivery(&self) -> Result<Delivery, NotAStatement> {
         Ok(match (&self.acknowledgement[..], &self.status) {

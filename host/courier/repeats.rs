@@ -13,21 +13,19 @@ use parking_lot::Mutex;
 use super::Courier;
 use super::circuit_breaker::CircuitBreaker;
 use super::file_tree::walk;
-use super::quotas::QuotaError;
 use super::store::{ContentSum, CourierStoreError, Received};
 use super::wire::{Delivery, HeldBundle, Receipt, ReceiptId};
 use crate::key::PublicKey;
 
 impl Courier {
     /// Returns the signed answer to `repeat`, if this node still has the bundle of `earlier`. The
-    /// carrier's signature of `repeat` must have been checked.
+    /// carrier's signature of `repeat` must have been checked, and the caller must hold a slot.
     pub(crate) fn answer_repeat(
         &self,
         repeat: &Delivery,
         earlier: ReceiptId,
-    ) -> Result<Option<Vec<u8>>, QuotaError> {
-        let _slot = self.quotas.slot(&repeat.carrier)?;
-        let is_held = self.still_has(&repeat.carrier, &earlier).map_err(QuotaError::Storage)?;
+    ) -> Result<Option<Vec<u8>>, CourierStoreError> {
+        let is_held = self.still_has(&repeat.carrier, &earlier)?;
         let key = self.signer.key();
         let may_sign = is_held && repeat.destination == key.public();
         Ok(may_sign.then(|| HeldBundle(earlier).sign(repeat, self.now_ms(), &key)))
@@ -66,19 +64,20 @@ impl Courier {
         Ok(pruned.is_some_and(|pruned| content_of(&path) == Some(pruned)))
     }
 
-    /// Removes the receipt of a repeat whose destination has answered.
-    pub(crate) fn end_repeat(
+    /// Removes the receipts of repeats whose destination has answered.
+    pub(crate) fn end_repeats(
         &self,
-        receipt: &Receipt,
+        receipts: &[Receipt],
         breaker: &Mutex<CircuitBreaker>,
     ) -> Result<(), CourierStoreError> {
         if breaker.lock().record_success() {
             let record = breaker.lock().record().clone();
             self.store.record_breaker(&record)?;
         }
-        // A `send` may be about to take this receipt for its own.
-        let _one_at_a_time = receipt.version.map(|version| self.lock_file(&version.file));
-        self.store.drop_receipt(&receipt.id).map(drop)
+        // A `send` may be about to take such a receipt for its own.
+        let versions = receipts.iter().filter_map(|receipt| receipt.version);
+        let _one_at_a_time = self.lock_files(versions.map(|version| version.file));
+        self.store.drop_receipts(receipts.iter().map(|receipt| &receipt.id)).map(drop)
     }
 }
 

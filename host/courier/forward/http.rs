@@ -33,9 +33,7 @@ use self::parts::{KnownOffsets, WHOLE_BYTES_MAX};
 use self::peer::{PeerName, PeerReply};
 use super::super::Peer;
 use super::checked::CheckedPieces;
-use super::{
-    BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle, SignedReply,
-};
+use super::{BundleContent, ForwardError, ForwardOutcome, Forwarder, Message, OutboundBundle};
 use crate::base::pace::Pace;
 use crate::key::{NodeKey, PublicKey, Signature};
 use crate::wire::group::GROUPS_HEADER;
@@ -126,7 +124,7 @@ impl Forwarder for HttpForwarder {
         self.group_takers.lock().contains(&to.public_key)
     }
 
-    async fn forward_group(&self, group: Vec<OutboundBundle>) -> Vec<Option<SignedReply>> {
+    async fn forward_group(&self, group: Vec<OutboundBundle>) -> Vec<Option<ForwardOutcome>> {
         self.send_group(&group).await.unwrap_or_default()
     }
 }
@@ -148,8 +146,16 @@ impl Exchange<'_> {
         let request = self.request(Method::HEAD).header(REPEATS_HEADER, repeated.to_string());
         // The peer reads its copy first, so it gets as much time as for a delivery.
         let response = self.head(request, self.delivery.bundle.bytes).await?;
+        self.note_groups(&response);
         let answer = statement_in(response.headers(), HELD_HEADER);
         Ok(answer.is_some_and(|answer| HeldBundle(repeated).is_stated(&answer, &self.delivery)))
+    }
+
+    /// Remembers a peer whose response says that it takes groups.
+    fn note_groups(&self, response: &Response) {
+        if response.headers().contains_key(GROUPS_HEADER) {
+            self.forwarder.group_takers.lock().insert(self.delivery.destination);
+        }
     }
 
     /// Sends a request without a body, and waits as long as for one with `bytes` bytes.
@@ -209,9 +215,7 @@ impl Exchange<'_> {
         let reply = self.complete(progress, bytes, async {
             match request.send().await {
                 Ok(response) => {
-                    if response.headers().contains_key(GROUPS_HEADER) {
-                        self.forwarder.group_takers.lock().insert(self.delivery.destination);
-                    }
+                    self.note_groups(&response);
                     self.peer.reply(response).await
                 }
                 Err(error) => Err(self.peer.unreachable(error)),

@@ -4,12 +4,13 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use super::{Admission, DeliveryRefusal, IncomingBundle};
+use crate::forward::GroupedReply;
 use crate::key::{PublicKey, Signature};
 use crate::quotas::DeliverySlot;
 use crate::storage::StagedGroup;
-use crate::wire::Delivery;
 use crate::wire::group::GroupedDelivery;
-use crate::{Courier, FileStatement, SignedReply};
+use crate::wire::{Delivery, ReceiptId};
+use crate::{Courier, FileStatement};
 
 /// A group whose carrier is a peer, and has a slot for it.
 pub struct AdmittedGroup {
@@ -32,17 +33,31 @@ impl Courier {
 }
 
 impl AdmittedGroup {
-    /// Returns a reply for each member. It is empty unless the bundle is stored.
-    pub fn receive(
+    /// Returns a reply for each member.
+    pub(crate) fn receive(
         self,
         members: &[GroupedDelivery<'_>],
-    ) -> Result<Vec<SignedReply>, DeliveryRefusal> {
+    ) -> Result<Vec<GroupedReply>, DeliveryRefusal> {
         let courier = &self.courier;
         let acknowledgements = courier.count_failure(self.store(members))?;
         let replies = members.iter().zip(acknowledgements).map(|(member, acknowledgement)| {
-            courier.reply(&member.delivery, acknowledgement?).ok()
+            let reply = match member.repeated {
+                Some(earlier) => GroupedReply::Held(self.answer_repeat(member, earlier)?),
+                None => {
+                    GroupedReply::Stored(courier.reply(&member.delivery, acknowledgement?).ok()?)
+                }
+            };
+            Some(reply)
         });
-        Ok(replies.map(Option::unwrap_or_default).collect())
+        Ok(replies.map(|reply| reply.unwrap_or(GroupedReply::Nothing)).collect())
+    }
+
+    /// Returns `None` for a repeat that is refused, and for one that was delivered itself.
+    fn answer_repeat(&self, member: &GroupedDelivery<'_>, earlier: ReceiptId) -> Option<Vec<u8>> {
+        let GroupedDelivery { delivery, signature, .. } = member;
+        let is_new = delivery.carrier == self.carrier
+            && matches!(self.courier.check_delivery(delivery, signature), Ok(None));
+        is_new.then(|| self.courier.answer_repeat(delivery, earlier).ok()?)?
     }
 
     fn store(
@@ -77,9 +92,12 @@ impl AdmittedGroup {
         Ok(acknowledgements)
     }
 
-    /// Returns `None` for a delivery that is refused, and for an increment.
+    /// Returns `None` for a delivery that is refused, and for a repeat or an increment.
     fn stage(&self, member: &GroupedDelivery<'_>) -> Option<Admission> {
-        let GroupedDelivery { delivery, signature, version, bundle } = member;
+        let GroupedDelivery { delivery, signature, version, repeated: None, bundle } = member
+        else {
+            return None;
+        };
         let slot = Some(self.slot.clone());
         let mut admission = self.courier.open_delivery(delivery.clone(), signature, slot).ok()?;
         if let Admission::Open(incoming) = &mut admission {

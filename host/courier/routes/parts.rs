@@ -19,6 +19,7 @@ use super::{acknowledged, file_statement, number, parse, parsed, refusal_of};
 use crate::base::blocking::blocking;
 use crate::base::pace::Pace;
 use crate::key::Signature;
+use crate::wire::group::GROUPS_HEADER;
 use crate::wire::{Delivery, HELD_HEADER, REPEATS_HEADER};
 use crate::{Courier, DeliveryRefusal, IncomingPart, PartialLease, ReceivedPart};
 
@@ -79,9 +80,12 @@ pub async fn offset(
         InterruptedDelivery::Open(lease) => lease,
     };
     let respond = move || {
+        let _slot = repeated.map(|_| courier.quotas.slot(&delivery.carrier)).transpose()?;
         let held =
             repeated.map(|repeated| courier.answer_repeat(&delivery, repeated)).transpose()?;
-        let held = held.flatten().map(|signed| [(HELD_HEADER, BASE64.encode(&signed))]);
+        let headers =
+            |signed: Vec<u8>| [(HELD_HEADER, BASE64.encode(&signed)), (GROUPS_HEADER, "1".into())];
+        let held = held.flatten().map(headers);
         Ok::<_, DeliveryRefusal>((held, partial(courier.arrived_bytes(&lease)?)).into_response())
     };
     Ok(blocking(respond).await??)

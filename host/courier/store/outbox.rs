@@ -348,8 +348,16 @@ impl CourierStore {
         &self,
         id: &ReceiptId,
     ) -> Result<Option<Receipt>, CourierStoreError> {
+        Ok(self.drop_receipts([id])?.pop())
+    }
+
+    /// Does the same for several receipts, with one sync. Returns those that it has found.
+    pub(crate) fn drop_receipts<'a>(
+        &self,
+        ids: impl IntoIterator<Item = &'a ReceiptId>,
+    ) -> Result<Vec<Receipt>, CourierStoreError> {
         let _removing = self.bundle_gc.write();
-        let dropped = self.change(|change| {
+        let dropped = self.change_each(ids, |change, id| {
             let Some(receipt) = change.get::<Receipt>(&keys::receipt(id))? else { return Ok(None) };
             let needs = keys::needs(&receipt.bundle.blake3, id);
             let others = change
@@ -359,14 +367,18 @@ impl CourierStore {
             change.remove(needs);
             Ok(Some((receipt, others)))
         })?;
-        let Some((receipt, others)) = dropped else { return Ok(None) };
-        let digest = &receipt.bundle.blake3;
-        if others {
-            self.bundles.append_record(digest, &encode(&SidecarRecord::ReceiptDropped(*id)))?;
-        } else {
-            self.bundles.remove(digest)?;
+        let mut receipts = Vec::new();
+        for (receipt, others) in dropped.into_iter().flatten() {
+            let digest = &receipt.bundle.blake3;
+            if others {
+                let record = encode(&SidecarRecord::ReceiptDropped(receipt.id));
+                self.bundles.append_record(digest, &record)?;
+            } else {
+                self.bundles.remove(digest)?;
+            }
+            receipts.push(receipt);
         }
-        Ok(Some(receipt))
+        Ok(receipts)
     }
 }
 

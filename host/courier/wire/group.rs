@@ -3,16 +3,17 @@
 //! Both bodies are lists of *fields*, each a little-endian `u32` length and that many bytes. An
 //! absent field is empty.
 //!
-//! | body     | fields of each delivery, in the order of the request     |
-//! |----------|----------------------------------------------------------|
-//! | request  | delivery, its signature, the signed version, the bundle  |
-//! | response | acknowledgement, confirmation, status                    |
+//! | body     | fields of each delivery, in the order of the request                     |
+//! |----------|--------------------------------------------------------------------------|
+//! | request  | delivery, its signature, the signed version, the repeated id, the bundle |
+//! | response | acknowledgement, confirmation, status, the answer to a repeat            |
 //!
-//! A destination that gives no acknowledgement gives no reason either. The carrier then delivers
-//! that bundle alone.
+//! A repeat comes without its bundle. A destination that gives neither an acknowledgement nor an
+//! answer gives no reason either. The carrier then delivers that bundle alone.
 
 use super::acknowledgement::ACKNOWLEDGEMENT_BYTES_MAX;
 use super::delivery::Delivery;
+use super::receipt::ReceiptId;
 use super::signed_version::{CONFIRMATION_BYTES_MAX, SIGNED_VERSION_BYTES_MAX};
 use super::status::STATUS_BYTES_MAX;
 use crate::key::Signature;
@@ -20,7 +21,8 @@ use crate::key::Signature;
 /// The media type of both bodies.
 pub const GROUP_TYPE: &str = "application/vnd.compute-host.group.v1";
 
-/// A destination that takes groups sends this header with each acknowledgement.
+/// A destination that takes groups sends this header with each acknowledgement, and each answer to
+/// a repeat.
 pub const GROUPS_HEADER: &str = "courier-groups";
 
 /// Limits of a group. Both nodes have it in memory, and a broken connection loses all of it.
@@ -29,13 +31,19 @@ pub const GROUP_BYTES_MAX: u64 = 192 << 10;
 
 const LENGTH_BYTES: usize = 4;
 
-pub const GROUP_REQUEST_BYTES_MAX: u64 = GROUP_BYTES_MAX
-    + (GROUP_BUNDLES_MAX
-        * (4 * LENGTH_BYTES + Delivery::BYTES_MAX + Signature::BYTES + SIGNED_VERSION_BYTES_MAX))
-        as u64;
+/// The fields of one delivery, without the bytes of its bundle.
+const DELIVERY_BYTES_MAX: usize = 5 * LENGTH_BYTES
+    + Delivery::BYTES_MAX
+    + Signature::BYTES
+    + SIGNED_VERSION_BYTES_MAX
+    + ReceiptId::BYTES;
 
+pub const GROUP_REQUEST_BYTES_MAX: u64 =
+    GROUP_BYTES_MAX + (GROUP_BUNDLES_MAX * DELIVERY_BYTES_MAX) as u64;
+
+/// The answer to a repeat is shorter than the three statements in whose place it comes.
 pub const GROUP_RESPONSE_BYTES_MAX: usize = GROUP_BUNDLES_MAX
-    * (3 * LENGTH_BYTES + ACKNOWLEDGEMENT_BYTES_MAX + CONFIRMATION_BYTES_MAX + STATUS_BYTES_MAX);
+    * (4 * LENGTH_BYTES + ACKNOWLEDGEMENT_BYTES_MAX + CONFIRMATION_BYTES_MAX + STATUS_BYTES_MAX);
 
 /// One delivery of a request. Nothing of it is verified.
 #[derive(Debug, PartialEq, Eq)]
@@ -43,21 +51,27 @@ pub struct GroupedDelivery<'a> {
     pub delivery: Delivery,
     pub signature: Signature,
     pub version: Option<&'a [u8]>,
+    pub repeated: Option<ReceiptId>,
     pub bundle: &'a [u8],
 }
 
 impl<'a> GroupedDelivery<'a> {
     pub fn write(&self, body: &mut Vec<u8>) {
         let (delivery, version) = (self.delivery.to_bytes(), self.version.unwrap_or_default());
-        write_fields(body, &[&delivery, self.signature.as_bytes(), version, self.bundle]);
+        let repeated = self.repeated.as_ref().map_or(&[][..], |id| id.as_bytes());
+        write_fields(body, &[&delivery, self.signature.as_bytes(), version, repeated, self.bundle]);
     }
 
     pub fn read_all(body: &'a [u8]) -> Option<Vec<Self>> {
-        let read = |[delivery, signature, version, bundle]: [&'a [u8]; 4]| {
+        let read = |[delivery, signature, version, repeated, bundle]: [&'a [u8]; 5]| {
             Some(Self {
                 delivery: Delivery::from_bytes(delivery).ok()?,
                 signature: Signature::from(*signature.as_array()?),
                 version: Some(version).filter(|version| !version.is_empty()),
+                repeated: match repeated {
+                    [] => None,
+                    id => Some(ReceiptId::from(*id.as_array()?)),
+                },
                 bundle,
             })
         };

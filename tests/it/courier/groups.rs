@@ -1,5 +1,7 @@
 //! Small bundles that share a request.
 
+use std::path::PathBuf;
+
 use compute_base::key::NodeKey;
 use compute_courier::wire::{Acknowledgement, Delivery};
 
@@ -65,6 +67,51 @@ fn the_bundles_of_a_failed_group_arrive_alone() {
     }
 }
 
+/// Sends delivered files again, after the destination has lost one. Returns the number of requests.
+fn requests_for_repeats(fault: Fault) -> usize {
+    let (carrier, destination) = Side::pair("");
+    let node = destination.serve();
+    let proxy = Proxy::between(&carrier, &destination, &node);
+    let names = Vec::from_iter((0..2 * FILES).map(|number| format!("{number}.csv")));
+    // Some receipts share a bundle.
+    names.iter().for_each(|name| drop(carrier.here.file(name, &name[1..])));
+    let send = format!("send --files {}", names.join(" "));
+    let sent = carrier.json(&send);
+    carrier.json("flush --retry-for 0s");
+    destination.json(&format!("drop {}", sent[FILES]["id"].as_str().unwrap()));
+
+    let before = proxy.requests();
+    proxy.set(fault);
+    carrier.json(&send);
+    let summary = carrier.json("flush --retry-for 0s").pop().unwrap();
+    assert_eq!((&summary["forwarded"], &summary["pending"]), (&1.into(), &0.into()));
+    assert_eq!(destination.ids("--received").len(), names.len());
+    assert_eq!(carrier.files("bundles", "bundle"), [] as [PathBuf; 0]);
+    proxy.requests() - before
+}
+
+#[test]
+fn repeats_share_requests_and_need_signed_answers() {
+    assert!(requests_for_repeats(Fault::None) < FILES);
+    let spoil_signatures = |mut response: Message| {
+        if response.headers.get("content-type").is_some_and(|it| it == GROUP_TYPE) {
+            let mut all = fields_in(&response.body);
+            all.iter_mut().filter_map(|field| field.last_mut()).for_each(|byte| *byte ^= 1);
+            response.body = fields(&Vec::from_iter(all.iter().map(Vec::as_slice)));
+        }
+        response.to_bytes()
+    };
+    assert!(requests_for_repeats(Fault::Change(spoil_signatures)) > 2 * FILES);
+}
+
+fn fields_in(mut body: &[u8]) -> Vec<Vec<u8>> {
+    let next = || {
+        let length = u32::from_le_bytes(body.split_off(..4)?.try_into().unwrap());
+        Some(body.split_off(..length as usize).unwrap().to_vec())
+    };
+    std::iter::from_fn(next).collect()
+}
+
 fn fields(fields: &[&[u8]]) -> Vec<u8> {
     fields.iter().flat_map(|it| [&(it.len() as u32).to_le_bytes(), *it].concat()).collect()
 }
@@ -84,7 +131,7 @@ fn each_delivery_of_a_group_is_checked_by_itself() {
         exchange(node.address, &[&head(&headers), body].concat()).unwrap()
     };
     let member = |delivery: &Delivery, signer: &NodeKey, version: &[u8], bundle: &[u8]| {
-        fields(&[&delivery.to_bytes(), delivery.sign(signer).as_bytes(), version, bundle])
+        fields(&[&delivery.to_bytes(), delivery.sign(signer).as_bytes(), version, b"", bundle])
     };
     let of = |bundle: &[u8]| delivery(bundle, &key, to);
     let (first, last) = (of(b"first"), of(b"last"));
@@ -108,14 +155,11 @@ fn each_delivery_of_a_group_is_checked_by_itself() {
     assert_eq!(node.count("courier_received"), 0);
 
     let response = send(&key, &body).body;
-    let (mut rest, mut acknowledged) = (&response[..], Vec::new());
-    while let Some(length) = rest.split_off(..4) {
-        let length = u32::from_le_bytes(length.try_into().unwrap());
-        let field = Acknowledgement::from_bytes(rest.split_off(..length as usize).unwrap());
-        acknowledged.push(field.ok().map(|field| field.delivery().clone()));
-    }
-    let mut expected = vec![None; 3 * members.len()];
-    (expected[0], expected[3 * members.len() - 3]) = (Some(first), Some(last));
+    let delivery_in =
+        |field: &Vec<u8>| Some(Acknowledgement::from_bytes(field).ok()?.delivery().clone());
+    let acknowledged = Vec::from_iter(fields_in(&response).iter().map(delivery_in));
+    let mut expected = vec![None; 4 * members.len()];
+    (expected[0], expected[4 * members.len() - 4]) = (Some(first), Some(last));
     assert_eq!(acknowledged, expected);
     assert_eq!(send(&key, &body).body, response, "a second delivery gets the same replies");
     assert_eq!((destination.files("received", "bundle").len(), destination.staged().len()), (2, 0));

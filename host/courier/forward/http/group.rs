@@ -7,7 +7,8 @@ use super::body::BodyProgress;
 use super::peer::PeerName;
 use super::{Exchange, HttpForwarder, response};
 use crate::digest::Digest;
-use crate::forward::{BundleContent, OutboundBundle, SignedReply};
+use crate::forward::{BundleContent, ForwardOutcome, GroupedReply, OutboundBundle};
+use crate::wire::HeldBundle;
 use crate::wire::group::{GROUP_RESPONSE_BYTES_MAX, GROUP_TYPE, GroupedDelivery};
 
 impl HttpForwarder {
@@ -15,7 +16,7 @@ impl HttpForwarder {
     pub(super) async fn send_group(
         &self,
         group: &[OutboundBundle],
-    ) -> Option<Vec<Option<SignedReply>>> {
+    ) -> Option<Vec<Option<ForwardOutcome>>> {
         let members = Vec::from_iter(group.iter().map(member_of));
         let mut body = Vec::new();
         members.iter().flatten().for_each(|member| member.write(&mut body));
@@ -40,19 +41,37 @@ impl HttpForwarder {
         };
         let read = async { read.await.map_err(|error| exchange.peer.unreachable(error)) };
         let body = exchange.complete(&BodyProgress::default(), bytes, read).await.ok()?;
-        let mut replies = SignedReply::read_all(&body)?.into_iter();
-        Some(members.iter().map(|member| member.as_ref().and_then(|_| replies.next()?)).collect())
+        let mut replies = GroupedReply::read_all(&body)?.into_iter();
+        let outcome = |member: &Option<_>| outcome_of(member.as_ref()?, replies.next()?);
+        Some(members.iter().map(outcome).collect())
     }
 }
 
-/// Leaves out a repeat, about which the peer is asked first, and a damaged bundle.
+/// Leaves out a damaged bundle.
 fn member_of(outbound: &OutboundBundle) -> Option<GroupedDelivery<'_>> {
     let OutboundBundle { delivery, signature, version, repeated, content, .. } = outbound;
-    let BundleContent::Bytes(bundle) = content else { return None };
-    (repeated.is_none() && Digest::of(bundle) == delivery.bundle.blake3).then(|| GroupedDelivery {
+    let bundle: &[u8] = match content {
+        _ if repeated.is_some() => &[],
+        BundleContent::Bytes(bundle) if Digest::of(bundle) == delivery.bundle.blake3 => bundle,
+        _ => return None,
+    };
+    Some(GroupedDelivery {
         delivery: delivery.clone(),
         signature: *signature,
         version: version.as_deref(),
+        repeated: *repeated,
         bundle,
     })
+}
+
+fn outcome_of(member: &GroupedDelivery<'_>, reply: GroupedReply) -> Option<ForwardOutcome> {
+    match (reply, member.repeated) {
+        (GroupedReply::Stored(reply), _) => Some(ForwardOutcome::Acknowledged(reply)),
+        (GroupedReply::Held(answer), Some(repeated))
+            if HeldBundle(repeated).is_stated(&answer, &member.delivery) =>
+        {
+            Some(ForwardOutcome::Held { repeated })
+        }
+        _ => None,
+    }
 }
