@@ -13,7 +13,7 @@ import shutil
 import socket
 import sys
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from functools import partial
 from pathlib import Path
 from statistics import median
@@ -36,7 +36,7 @@ print(resource.getrusage(resource.RUSAGE_CHILDREN).ru_maxrss)"""
 
 def rows(bench: Bench) -> Iterator[Row]:
     yield from queues(bench)
-    yield small_files(bench)
+    yield from small_files(bench)
     yield from batches(bench)
     yield long_jobs(bench)
     yield from calls(bench)
@@ -73,25 +73,29 @@ def queues(bench: Bench) -> Iterator[Row]:
     yield Row(f"one `send` beside {long:,} receipts", "ms", long_ms, short_ms, f"beside {short:,}", 3)
 
 
-def small_files(bench: Bench) -> Row:
+def small_files(bench: Bench) -> Iterator[Row]:
     count = bench.count(5_000, quick=50)
     files = new_files(bench, count)
 
-    def both_sides_ms(tool: Tool) -> float:
+    def both_sides_ms(send: Callable[[list[Path]], None]) -> float:
+        began = cpu_ms_of_children() + cpu_ms_of_servers()
+        send(list(files.iterdir()))
+        # The receiver may work on after its last answer.
+        time.sleep(0.5)
+        return cpu_ms_of_children() + cpu_ms_of_servers() - began
+
+    def twice_ms(tool: Tool) -> list[float]:
         work = bench.directory()
         with tool(bench, work, direct_link()) as send:
-            began = cpu_ms_of_children() + cpu_ms_of_servers()
-            send(list(files.iterdir()))
-            # The receiver may work on after its last answer.
-            time.sleep(0.5)
-            cpu_ms = cpu_ms_of_children() + cpu_ms_of_servers() - began
+            times = [both_sides_ms(send), both_sides_ms(send)]
         timed("diff", "-rq", "--exclude=.*", files, work / "office/in/laptop")
-        return cpu_ms
+        return times
 
-    bench.peer_builds.add(f"Debian's rsync {output('rsync', '--version').split()[2]}, with `-a --fsync`")
-    tools: list[Tool] = [courier, partial(rsync, flags="-a --fsync")]
-    ours, theirs = bench.medians(5, *(partial(both_sides_ms, tool) for tool in tools))
-    return Row(f"`send --files` and `flush` of {count:,} files, both sides", "ms", ours, theirs, "`rsync --fsync`", 3)
+    bench.peer_builds.add(f"Debian's rsync {output('rsync', '--version').split()[2]}, with `-ac --fsync`")
+    rounds = [twice_ms(courier) + twice_ms(partial(rsync, flags="-ac --fsync")) for _ in range(bench.count(5))]
+    ours, ours_again, theirs, theirs_again = map(median, zip(*rounds, strict=True))
+    yield Row(f"`send --files` and `flush` of {count:,} files, both sides", "ms", ours, theirs, "rsync", 3)
+    yield Row("the same files again", "ms", ours_again, theirs_again, "rsync")
 
 
 def batches(bench: Bench) -> Iterator[Row]:
@@ -107,6 +111,16 @@ def batches(bench: Bench) -> Iterator[Row]:
     yield Row(f"`run` of a module on {count:,} files", "ms", plain, hashed, "`b3sum`", 7)
     yield Row("the same with `--out`", "ms", with_out, hashed, "`b3sum`", 20)
     yield proofs(bench, template)
+    yield store_check(bench, bench.node(template), inputs)
+
+
+def store_check(bench: Bench, node: Node, inputs: Path) -> Row:
+    compute(node, *RUN_WORDS, inputs)
+    files = [path for path in (node.data / "state").rglob("*") if path.is_file()]
+    ours, theirs = bench.medians(
+        9, lambda: timed(node.program, "--data-dir", node.data, "fsck").cpu_ms, lambda: timed("b3sum", *files).cpu_ms
+    )
+    return Row(f"`fsck` of {len(os.listdir(inputs)):,} proofs", "ms", ours, theirs, "`b3sum` of the state")
 
 
 def proofs(bench: Bench, template: Node) -> Row:
