@@ -1,7 +1,6 @@
 #!/usr/bin/env node
 // @ts-check
 // Checks a proof on the command line, without a node.
-import { spawnSync } from 'node:child_process';
 import { readFile } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -17,22 +16,8 @@ proof; 1 the result is another one; 2 a file is another one, or it cannot be dec
 /** @type {Record<string, number>} */
 const EXIT_CODES = { agree: 0, disagree: 1 };
 
-/** Options of Node.js that turn off V8's optimising compiler. */
-const BASELINE = ['--no-wasm-tier-up', '--no-wasm-dynamic-tiering'];
-
-/**
- * Repeats this command on V8's baseline compiler, because in Node.js 20, optimised code sometimes traps
- * where no other engine does. Returns the output and the exit code that replace a disagreement, if any.
- */
-function correctionByBaseline() {
-  if (BASELINE.every((option) => process.execArgv.includes(option))) return undefined;
-  const args = [...process.execArgv, ...BASELINE, ...process.argv.slice(1)];
-  const { status, stdout, signal, error } = spawnSync(process.execPath, args, { encoding: 'utf8' });
-  if (status === null) {
-    return { stdout: `unverifiable: the check on V8's baseline compiler failed: ${error ?? signal}\n`, status: 2 };
-  }
-  return /^(agree|unverifiable): /.test(stdout) ? { stdout, status } : undefined;
-}
+/** In Node.js 20, optimised code sometimes traps where no other engine does, and so refutes a true proof. */
+const NODEJS_MIN = 26;
 
 /** Escapes control characters, with which a name in a pack could forge a line. */
 const printable = (/** @type {string} */ line) =>
@@ -73,19 +58,16 @@ async function main() {
     console.log(USAGE);
     return values.help ? 0 : 2;
   }
+  if (Number.parseInt(process.versions.node, 10) < NODEJS_MIN) {
+    throw new Error(`this check needs Node.js ${NODEJS_MIN} or later, and this is ${process.versions.node}; upgrade it`);
+  }
   const [proof, ...files] = await Promise.all(positionals.map((file) => readFile(file)));
   const env = Object.fromEntries(values.env.map((variable) => variable.split(/=(.*)/s).slice(0, 2)));
   const signal = values.timeout ? AbortSignal.timeout(Number(values.timeout)) : undefined;
   const names = { proof: resolve(positionals[0]), files: positionals.slice(1).map((path) => resolve(path)) };
   const found = await verify({ proof, files, names, args: values.arg, env }, { signal });
-  const { verdict } = found;
-  const correction = verdict === 'disagree' && correctionByBaseline();
-  if (correction) {
-    process.stdout.write(correction.stdout);
-    return correction.status;
-  }
   for (const line of report(found, positionals.slice(1))) console.log(printable(line));
-  return EXIT_CODES[verdict] ?? 2;
+  return EXIT_CODES[found.verdict] ?? 2;
 }
 
 // A reader such as `head` closes the pipe early, which changes no verdict.

@@ -36,13 +36,6 @@ from packs import PackChecks  # noqa: E402
 EXIT_CODES = {"disagree": 1}
 TIMEOUT_S = 60
 
-# Lets each guest trap. Only the host imports `guest`.
-FALSE_TRAP = """{
-  const { instantiate, RuntimeError } = WebAssembly;
-  WebAssembly.instantiate = (module, imports) =>
-    imports.guest ? instantiate(module, imports) : Promise.reject(new RuntimeError('memory access out of bounds'));
-}"""
-
 # Fails if it does not get 4 GiB.
 CAREFUL = """(module (memory (export "memory") 1)
     (func (export "run") (result i32) (i32.eq (memory.grow (i32.const 65535)) (i32.const -1))))"""
@@ -223,20 +216,14 @@ class JavaScriptCheck(verifier.Check):
                 said = subprocess.run([*space, *check], capture_output=True, text=True).stdout
                 assert not said.startswith("disagree"), f"{name} in {gibibytes} GiB: {said}"
 
-    def faulty_compiler(self, project: Path) -> None:
-        """A trap refutes a claim only if the baseline compiler has it too. Uses the files of `little_memory`."""
+    def old_nodejs(self, project: Path) -> None:
+        """An older Node.js gives no verdict. Uses the files of `little_memory`."""
         files = [self.work / name for name in ("small.proof", "small", "careful.wasm")]
-        fault = self.work / "fault.cjs"
-        for on_baseline, expected in [
-            ("{}", "agree"),
-            (FALSE_TRAP, "disagree"),
-            ("process.kill(process.pid, 'SIGKILL')", "unverifiable"),
-            ("{ WebAssembly.instantiate = () => Promise.reject(new RangeError('Out of memory')); }", "unverifiable"),
-        ]:
-            fault.write_text(f"if (!process.execArgv.includes('--no-wasm-tier-up')) {FALSE_TRAP} else {on_baseline}")
-            command = ["node", "--require", fault, project / "node_modules/compute-verify/cli.js", *files]
-            said = subprocess.run(command, capture_output=True, text=True).stdout
-            assert said.startswith(f"{expected}: "), said
+        older = self.work / "older.cjs"
+        older.write_text("Object.defineProperty(process.versions, 'node', { value: '20.20.2' });")
+        command = ["node", "--require", older, project / "node_modules/compute-verify/cli.js", *files]
+        ran = subprocess.run(command, capture_output=True, text=True)
+        assert (ran.returncode, ran.stdout) == (2, "") and "needs Node.js 26" in ran.stderr, ran
 
     def any_outcome(self, modules: list[Path]) -> None:
         """Runs modules, and checks the proofs of whatever they do. Modules that the node refuses are left out."""
@@ -372,7 +359,7 @@ def main() -> None:
         check.script()
         check.cpython()
         check.little_memory(project)
-        check.faulty_compiler(project)
+        check.old_nodejs(project)
         if arguments.modules:
             check.any_outcome(sorted(arguments.modules.glob("*.wasm"))[: arguments.most])
         print(f"checked in {' and '.join(engine.name for engine in engines)}")

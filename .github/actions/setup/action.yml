@@ -12,7 +12,7 @@ runs:
         echo CARGO_INCREMENTAL=0 >>"$GITHUB_ENV"
     - uses: actions/setup-node@v6
       with:
-        node-version: 20
+        node-version: 26
     - uses: mamba-org/setup-micromamba@v2
       with:
         init-shell: none
