@@ -1,7 +1,7 @@
 # A node in a container. packaging/README.md has the commands to build and run it.
 
 # The slim variant of this image has no `make`.
-FROM rust:1.95-trixie AS build
+FROM rust:1.100-trixie AS build
 WORKDIR /src
 COPY . .
 # The caches keep the compiled dependencies for the next build.

@@ -16,7 +16,7 @@ jobs:
   checks:
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and mounts, and kill process trees.
       options: --privileged --init
     steps:

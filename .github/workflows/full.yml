@@ -28,7 +28,7 @@ jobs:
         steps: ${{ fromJSON(needs.list.outputs.jobs) }}
     runs-on: ubuntu-24.04
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v6

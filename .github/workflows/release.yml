@@ -17,7 +17,7 @@ jobs:
       matrix:
         part: [x86_64, aarch64, book]
     runs-on: ubuntu-24.04
-    container: rust:1.95-bookworm
+    container: rust:1.100-bookworm
     steps:
       - uses: actions/checkout@v6
       - uses: ./.github/actions/setup

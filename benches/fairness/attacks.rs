@@ -257,7 +257,7 @@ async fn tasks(by: Attacker, width: usize, is_cancelled: bool) {
         let by = by.clone();
         async move {
             let mut client = by.client().await.with("prefer: respond-async");
-            for number in 0u64.. {
+            for number in 0..u64::MAX {
                 let line = format!("POST /v1/slices?module=endless&id={own}-{number}");
                 by.count();
                 if client.try_request(&line, &bytes(number)).await.is_none() {

@@ -143,7 +143,7 @@ impl HostedSession {
         for entry in entries_below(self.path()) {
             let entry = entry?;
             let path = entry.path().strip_prefix(self.path()).map_err(io::Error::other)?;
-            entries.push((path.to_owned(), entry.metadata()?));
+            entries.push((path.to_owned(), entry.path().symlink_metadata()?));
         }
         Ok(entries)
     }

@@ -122,7 +122,7 @@ async fn report_progress(context: &RequestContext<RoleServer>) {
     let Some(token) = context.meta.get_progress_token() else {
         return std::future::pending().await;
     };
-    for count in 1.. {
+    for count in 1..u32::MAX {
         tokio::time::sleep(PROGRESS_EVERY).await;
         let seconds = (PROGRESS_EVERY * count).as_secs_f64();
         // If the client has gone, the call is cancelled.

@@ -15,7 +15,7 @@ struct ShownJournal<'a>(&'a Journal);
 pub fn shown_page(journal: &Journal, title: &str) -> anyhow::Result<String> {
     let mut notebook = Notebook::default();
     notebook.read(&ShownJournal(journal), &(1..=journal.steps()?))?;
-    Ok(static_page(title, &notebook.html))
+    Ok(static_page(title, &notebook.html()))
 }
 
 /// Returns the files of which that page may show the start, or the whole image.

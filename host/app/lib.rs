@@ -5,6 +5,9 @@
 
 pub use self::entry::serve_if_child;
 
+// Gives the program's dependencies the features that they have in the tests.
+use compute_workspace_hack as _;
+
 mod entry;
 #[cfg(feature = "jemalloc")]
 mod allocator;

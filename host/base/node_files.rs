@@ -241,7 +241,7 @@ impl NodeFiles {
             // Files come and go meanwhile.
             let entries = tops.flat_map(|top| entries_below(&top)).flatten();
             let files = entries.filter(|entry| !entry.file_type().is_dir());
-            files.filter_map(|file| Some(id_of(&file.metadata().ok()?))).collect()
+            files.filter_map(|file| Some(id_of(&file.path().symlink_metadata().ok()?))).collect()
         })
     }
 }

@@ -4,18 +4,18 @@ use compute_interface::figures::{count, counted, long};
 use compute_interface::page::TableColumn::{Number, Text};
 use compute_interface::page::table;
 use compute_interface::problem::HttpProblem;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::{ClusterService, Coordinator};
 
 impl ClusterService {
     /// Renders the section.
-    pub fn page(&self) -> Result<Markup, HttpProblem> {
+    pub fn page(&self) -> Result<Html, HttpProblem> {
         render(self.cluster.as_deref())
     }
 }
 
-fn render(cluster: Option<&Coordinator>) -> Result<Markup, HttpProblem> {
+fn render(cluster: Option<&Coordinator>) -> Result<Html, HttpProblem> {
     let Some(cluster) = cluster else {
         return Ok(html! { p { "This node is in no cluster." } });
     };

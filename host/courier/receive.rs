@@ -461,7 +461,7 @@ impl Courier {
         };
         let confirmation = self.confirm(delivery, received)?;
         let key = self.signer.key();
-        let status = Some(status).filter(|_| delivery.destination == key.public());
+        let status = (delivery.destination == key.public()).then_some(status);
         let status = status.and_then(|status| status.sign(delivery, self.now_ms(), &key));
         Ok(SignedReply { acknowledgement, confirmation, status })
     }

@@ -319,7 +319,7 @@ impl InputWalk<'_> {
         let context = || format!("cannot list the directory `{}`", directory.display());
         let entries = std::fs::read_dir(directory).and_then(Iterator::collect);
         let entries = entries.map_err(|error| match error.kind() {
-            io::ErrorKind::PermissionDenied if above != "" => {
+            io::ErrorKind::PermissionDenied if !above.is_empty() => {
                 anyhow!("{error}; {UNREADABLE_REMEDY}")
             }
             _ => error.into(),

@@ -60,7 +60,7 @@ impl GuestDirectory {
             None => (bytes, bytes),
         };
         let [host, guest] = [host, guest].map(|bytes| Path::new(OsStr::from_bytes(bytes)));
-        if host == "" || guest == "" {
+        if host.is_empty() || guest.is_empty() {
             return Err("HOST or HOST::GUEST is expected, such as `.` or `../lib::/lib`".into());
         }
         if guest.as_os_str().as_bytes().windows(2).any(|pair| pair == b"::") {
@@ -202,7 +202,7 @@ impl Project {
         if mount.real.iter().any(is_git) {
             return Some(IN_GIT);
         }
-        let mut paths = below.ancestors().take_while(|path| *path != "");
+        let mut paths = below.ancestors().take_while(|path| !path.is_empty());
         paths.find_map(|path| mount.omits(path, is_directory || path != below, &self.patterns))
     }
 }

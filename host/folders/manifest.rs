@@ -225,5 +225,5 @@ pub fn bytes_of(extents: &[ContentExtent]) -> u64 {
 }
 
 pub fn encoded(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(value).expect("postcard encodes each type of this package")
+    postcard::to_vec(value).expect("postcard encodes each type of this package")
 }

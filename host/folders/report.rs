@@ -62,7 +62,7 @@ impl FolderReport {
     }
 
     pub fn to_bytes(&self) -> Vec<u8> {
-        postcard::to_stdvec(self).expect("a report has only numbers")
+        postcard::to_vec(self).expect("a report has only numbers")
     }
 
     /// Returns the rest of the bytes too.

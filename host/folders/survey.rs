@@ -146,7 +146,8 @@ impl SpareSamples {
 fn sample_near(piece: &[u8], offset: usize) -> Option<Vec<u8>> {
     let start = offset.min(piece.len().saturating_sub(SAMPLE_BYTES));
     let vicinity = start.saturating_sub(VICINITY_BYTES)..piece.len().min(start + VICINITY_BYTES);
-    let mut candidates = piece[start..vicinity.end].chunks_exact(SAMPLE_BYTES);
+    let mut candidates =
+        piece[start..vicinity.end].as_chunks::<SAMPLE_BYTES>().0.iter().map(|it| &it[..]);
     let is_unique = |it: &&[u8]| memmem::find_iter(&piece[vicinity.clone()], it).nth(1).is_none();
     candidates.find(is_unique).map(<[u8]>::to_vec)
 }

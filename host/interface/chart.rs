@@ -1,7 +1,7 @@
 //! Bar charts of the web UI, as SVG. The style sheet replaces their colours, for light and dark
 //! mode.
 
-use maud::{Markup, PreEscaped, html};
+use maud::{Html, html};
 use plotters::prelude::*;
 
 /// Placeholders for colours, by which the style sheet selects the shapes.
@@ -34,13 +34,13 @@ pub struct ChartBar {
 }
 
 /// Renders a chart with its caption. `table` has the same data as text.
-pub fn bar_chart(caption: &str, bars: &[ChartBar], table: &Markup) -> Markup {
+pub fn bar_chart(caption: &str, bars: &[ChartBar], table: &Html) -> Html {
     html! {
         figure {
             figcaption { (caption) }
             div .chart aria-hidden="true" {
                 @for layout in &LAYOUTS {
-                    div .(layout.class) { (PreEscaped(draw(bars, layout).unwrap_or_default())) }
+                    div .(layout.class) { (Html::from_already_escaped(draw(bars, layout).unwrap_or_default())) }
                 }
             }
             details { summary { "Show as a table" } (table) }

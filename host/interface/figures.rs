@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use indicatif::{HumanBytes, HumanCount, HumanDuration};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::base::text::printable;
 use crate::base::time::timestamp;
@@ -41,7 +41,7 @@ pub fn span(duration: Duration) -> String {
 }
 
 /// Formats how long ago something was. The exact time is in the `title`.
-pub fn ago(then_ms: u64, now_ms: u64) -> Markup {
+pub fn ago(then_ms: u64, now_ms: u64) -> Html {
     let text = match now_ms.saturating_sub(then_ms) / AGE_STEP_MS {
         0 => "just now".to_owned(),
         steps => format!("{} ago", span(Duration::from_millis(steps * AGE_STEP_MS))),
@@ -51,7 +51,7 @@ pub fn ago(then_ms: u64, now_ms: u64) -> Markup {
 }
 
 /// Formats a digest or an id, truncated if it is long.
-pub fn short(text: &str) -> Markup {
+pub fn short(text: &str) -> Html {
     let text = printable(text);
     match text.char_indices().nth(SHORT_CHARS) {
         Some((end, _)) if text.chars().count() > SHORT_CHARS + 1 => {
@@ -62,12 +62,12 @@ pub fn short(text: &str) -> Markup {
 }
 
 /// Formats a whole digest, id or key. A line may break anywhere in it.
-pub fn long(text: &str) -> Markup {
+pub fn long(text: &str) -> Html {
     html! { code .long { (printable(text)) } }
 }
 
 /// Formats `value` out of `max` as a bar and in numbers. `label` is for screen readers.
-pub fn bar(label: &str, value: u64, max: u64, show: fn(u64) -> String) -> Markup {
+pub fn bar(label: &str, value: u64, max: u64, show: fn(u64) -> String) -> Html {
     html! {
         progress max=(max.max(1)) value=(value.min(max)) aria-label=(label) {}
         " " span .of { (show(value)) " of " (show(max)) }

@@ -8,7 +8,7 @@ use axum::http::header::{
     CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS,
 };
 use axum::response::{IntoResponse as _, Response};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::auth::Caller;
 
@@ -24,11 +24,11 @@ pub struct Document {
     /// The way from the document to `/` of the node. All addresses are relative, so that a proxy
     /// can have the node below a path.
     pub root: &'static str,
-    pub body: Markup,
+    pub body: Html,
 }
 
 /// Adds to a document what all documents have.
-pub type PageFrame = Arc<dyn Fn(&Caller, &Document) -> Markup + Send + Sync>;
+pub type PageFrame = Arc<dyn Fn(&Caller, &Document) -> Html + Send + Sync>;
 
 /// The heading of a column.
 #[derive(Clone, Copy)]
@@ -38,7 +38,7 @@ pub enum TableColumn<'a> {
 }
 
 /// Returns a document or a part of one, with the headers that all of them have.
-pub fn respond(status: StatusCode, content: Markup) -> Response {
+pub fn respond(status: StatusCode, content: Html) -> Response {
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
         (CONTENT_SECURITY_POLICY, POLICY),
@@ -51,28 +51,28 @@ pub fn respond(status: StatusCode, content: Markup) -> Response {
 }
 
 /// Renders the title of a page, and a sentence about its purpose.
-pub fn heading(title: &str, purpose: &str) -> Markup {
+pub fn heading(title: &str, purpose: &str) -> Html {
     html! { h1 { (title) } @if !purpose.is_empty() { p .purpose { (purpose) } } }
 }
 
 /// Renders content that the script replaces with `/page/{name}` at an interval.
-pub fn live(name: &str, seconds: u32, content: &Markup) -> Markup {
+pub fn live(name: &str, seconds: u32, content: &Html) -> Html {
     html! { div data-part=(name) data-seconds=(seconds) { (content) } }
 }
 
 /// Renders the place of content that does not exist yet. `hint` says how to get some.
-pub fn empty(title: &str, hint: &Markup) -> Markup {
+pub fn empty(title: &str, hint: &Html) -> Html {
     html! { div .empty { p { strong { (title) } } p .note { (hint) } } }
 }
 
 /// Renders a control with its label.
-pub fn field(label: &str, control: &Markup) -> Markup {
+pub fn field(label: &str, control: &Html) -> Html {
     html! { label { span { (label) } (control) } }
 }
 
 /// Renders an action for dropped files. The script shows it if a file is of one of the `kinds`, and
 /// passes the files to the function that is registered as `name`.
-pub fn offer(name: &str, kinds: &str, action: &str, fields: &Markup) -> Markup {
+pub fn offer(name: &str, kinds: &str, action: &str, fields: &Html) -> Html {
     html! {
         form .offer.panel data-offer=(name) data-kinds=(kinds) hidden {
             (fields)
@@ -86,8 +86,8 @@ pub fn offer(name: &str, kinds: &str, action: &str, fields: &Markup) -> Markup {
 pub fn table<const N: usize>(
     caption: &str,
     columns: [TableColumn<'_>; N],
-    rows: impl IntoIterator<Item = [Markup; N]>,
-) -> Markup {
+    rows: impl IntoIterator<Item = [Html; N]>,
+) -> Html {
     let columns = columns.map(|column| match column {
         TableColumn::Text(name) => (name, None),
         TableColumn::Number(name) => (name, Some("number")),

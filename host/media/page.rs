@@ -1,10 +1,10 @@
 //! Offers of the web UI that convert images, audio and video.
 
 use compute_interface::page::{field, offer};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Renders an offer for each kind of media.
-pub fn offers() -> Markup {
+pub fn offers() -> Html {
     let kinds = [
         ("audio", "Convert audio", ["opus", "opus mono 24k", "flac"]),
         ("video", "Convert videos", ["webm 720", "mp4 1080", "jpg 640 at=3s"]),
@@ -23,7 +23,7 @@ pub fn offers() -> Markup {
     }
 }
 
-fn image_controls() -> Markup {
+fn image_controls() -> Html {
     let formats = [("webp", "WebP"), ("avif", "AVIF"), ("jpg", "JPEG"), ("png", "PNG")];
     html! {
         (field("Format", &html! {

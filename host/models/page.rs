@@ -3,7 +3,7 @@
 
 mod markdown;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::Value;
 
 pub use self::markdown::markdown;
@@ -22,7 +22,7 @@ use compute_tasks::service::SliceService;
 const MODELS_MAX: usize = 100;
 
 /// Renders the choice among the models for a task, if there are any.
-fn choice(models: &[ModelRecord], task: ModelTask) -> Option<Markup> {
+fn choice(models: &[ModelRecord], task: ModelTask) -> Option<Html> {
     let those = || models.iter().filter(|record| record.task == task).take(MODELS_MAX);
     let select =
         html! { select name="model" { @for model in those() { option { (model.name) } } } };
@@ -36,7 +36,7 @@ pub fn offers_chat(service: &ModelService) -> bool {
 }
 
 /// Renders the chat.
-pub fn chat(service: &ModelService) -> Result<Markup, HttpProblem> {
+pub fn chat(service: &ModelService) -> Result<Html, HttpProblem> {
     let models = service.models.list().map_err(|error| HttpProblem::of_host("store", &error))?;
     let Some(choice) = choice(&models, ModelTask::Generate) else {
         let command = " model add HuggingFaceTB/SmolLM2-135M-Instruct --name chat";
@@ -57,7 +57,7 @@ pub fn chat(service: &ModelService) -> Result<Markup, HttpProblem> {
 }
 
 /// Renders the offers of the stored models, and that for an ONNX model of the user.
-pub fn offers(service: &ModelService) -> Markup {
+pub fn offers(service: &ModelService) -> Html {
     let models = service.models.list().unwrap_or_default();
     html! {
         @if let Some(choice) = choice(&models, ModelTask::Transcribe) {
@@ -86,7 +86,7 @@ pub fn prompt_and_completion(
     service: &SliceService,
     tenant: &Tenant,
     proof: &SliceProof,
-) -> Option<Markup> {
+) -> Option<Html> {
     let job = proof.job();
     let parts = service.runner.modules().parts();
     let parts = parts.filter(|_| LANGUAGE.has_version(&job.module))?;

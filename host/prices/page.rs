@@ -2,7 +2,7 @@
 
 mod plot;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use compute_interface::figures::{ago, count, counted, short};
 
@@ -17,12 +17,12 @@ const PLOTTED_MAX: usize = 300;
 
 impl SharedBoard {
     /// Renders the section, as it is at `now_ms`.
-    pub fn page(&self, now_ms: u64) -> Markup {
+    pub fn page(&self, now_ms: u64) -> Html {
         render(self, now_ms)
     }
 }
 
-fn render(board: &SharedBoard, now_ms: u64) -> Markup {
+fn render(board: &SharedBoard, now_ms: u64) -> Html {
     let lanes = board.lanes(now_ms);
     if lanes.is_empty() {
         return html! { p .none { "No offer has come in the last 60 hours." } };
@@ -57,7 +57,7 @@ fn render(board: &SharedBoard, now_ms: u64) -> Markup {
     }
 }
 
-fn row(bands: &Bands, now_ms: u64) -> Markup {
+fn row(bands: &Bands, now_ms: u64) -> Html {
     let price = |band: Option<Band>| band.map_or_else(|| "–".to_owned(), |band| count(band.price));
     html! {
         tr data-key=(bands.lane) {

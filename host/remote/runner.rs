@@ -131,7 +131,7 @@ impl SellerRunner {
         audited: BTreeSet<usize>,
     ) -> impl Stream<Item = anyhow::Result<BatchPart>> {
         let (stream, mut written) = StreamedOutput::new();
-        let stream = Some(stream).filter(|_| request.is_streamed());
+        let stream = request.is_streamed().then_some(stream);
         let written = stream::poll_fn(move |context| written.poll_recv(context));
         let results = async move {
             let batch = Arc::new(BatchChoices {

@@ -93,9 +93,9 @@ impl SnapshotKey {
     }
 
     /// Returns the key as bytes.
-    pub fn to_bytes(&self) -> postcard::Result<Vec<u8>> {
+    pub fn to_bytes(&self) -> Option<Vec<u8>> {
         let Self { args, assets, settings, unpinned, limits } = self;
-        postcard::to_allocvec(&(&**args, assets, &**settings, unpinned, limits))
+        postcard::to_vec(&(&**args, assets, &**settings, unpinned, limits)).ok()
     }
 }
 

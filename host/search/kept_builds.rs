@@ -42,7 +42,7 @@ impl KeptBuilds {
     }
 
     pub fn encode(&self) -> anyhow::Result<Vec<u8>> {
-        let body = postcard::to_stdvec(self)?;
+        let body = postcard::to_vec(self)?;
         Ok([MAGIC, Digest::of(&body).to_string().as_bytes(), &body].concat())
     }
 

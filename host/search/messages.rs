@@ -144,11 +144,7 @@ impl InputProposal {
 }
 
 pub fn send(to: impl io::Write, message: &impl Serialize) -> io::Result<()> {
-    frame::write(
-        &mut BufWriter::new(to),
-        0,
-        &postcard::to_stdvec(message).map_err(io::Error::other)?,
-    )
+    frame::write(&mut BufWriter::new(to), 0, &postcard::to_vec(message).map_err(io::Error::other)?)
 }
 
 pub fn receive<T: DeserializeOwned>(mut from: impl io::Read) -> io::Result<T> {

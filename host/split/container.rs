@@ -22,7 +22,7 @@ pub struct ProofContainer {
 
 impl ProofContainer {
     pub fn to_bytes(&self, contents: &impl Serialize) -> io::Result<Vec<u8>> {
-        let contents = postcard::to_allocvec(contents).map_err(io::Error::other)?;
+        let contents = postcard::to_vec(contents).map_err(io::Error::other)?;
         let mut bytes = GzEncoder::new(self.magic.to_vec(), Compression::default());
         bytes.write_all(&contents)?;
         bytes.finish()

@@ -143,7 +143,7 @@ impl PartFiles {
             found.with_context(|| format!("cannot read `{}`", output.display()))
         };
         let lengths = (0..count).map(length).collect::<anyhow::Result<Vec<u64>>>()?;
-        fs::write(self.lengths(), postcard::to_allocvec(&lengths)?)?;
+        fs::write(self.lengths(), postcard::to_vec(&lengths)?)?;
         let path = self.concatenated();
         let mut concatenated = File::create(&path)?;
         for index in 0..count {

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     fn bytes_of(magic: [u8; 8], value: &impl Serialize) -> Vec<u8> {
-        [&magic[..], &postcard::to_allocvec(value).unwrap()].concat()
+        [&magic[..], &postcard::to_vec(value).unwrap()].concat()
     }
 
     #[test]

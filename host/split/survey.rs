@@ -103,7 +103,7 @@ impl TextSurvey {
         };
         let found = (!is_default).then(|| u16::try_from(lines).unwrap_or(u16::MAX));
         let rule = RecordRule { format, header_lines: assumed.header_lines.or(found) };
-        Ok(Self { rule, header, table: Some(table).filter(|_| !is_aligned) })
+        Ok(Self { rule, header, table: (!is_aligned).then_some(table) })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Files, each shown by its content: an image, audio, a video, a table or text.
 
 pub use compute_layout::media_type;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::table::table;
 use crate::text::{TEXT_BYTES_MAX, block, cut_mark, head, is_text, printable};
@@ -48,7 +48,7 @@ impl<'a> ShownFile<'a> {
     }
 
     /// Renders the file under a heading. `role` is `Input`, `Script` or `Output`.
-    pub(crate) fn panel(&self, role: &str, body: &Markup) -> Markup {
+    pub(crate) fn panel(&self, role: &str, body: &Html) -> Html {
         let noun = role.to_ascii_lowercase();
         html! {
             div .panel.file.(noun) {
@@ -59,7 +59,7 @@ impl<'a> ShownFile<'a> {
         }
     }
 
-    pub(crate) fn preview(&self, bytes_max: usize) -> Markup {
+    pub(crate) fn preview(&self, bytes_max: usize) -> Html {
         let label = self.label();
         html! {
             @match (self.kind(), &self.address) {
@@ -77,12 +77,12 @@ impl<'a> ShownFile<'a> {
         }
     }
 
-    pub(crate) fn text(&self, bytes_max: usize) -> Markup {
+    pub(crate) fn text(&self, bytes_max: usize) -> Html {
         let shown = head(self.bytes, self.size, bytes_max);
         html! { (cut_mark(shown, self.size)) (block(&self.label(), shown)) }
     }
 
-    fn table_or_text(&self, bytes_max: usize) -> Markup {
+    fn table_or_text(&self, bytes_max: usize) -> Html {
         let shown = head(self.bytes, self.size, bytes_max);
         let text = self.text(bytes_max);
         match table(self.name, shown, shown.len() as u64 == self.size) {
@@ -95,7 +95,7 @@ impl<'a> ShownFile<'a> {
         printable(if self.name.is_empty() { "Output" } else { self.name })
     }
 
-    pub(crate) fn link(&self, label: &str) -> Markup {
+    pub(crate) fn link(&self, label: &str) -> Html {
         let saved = self.name.rsplit('/').next().filter(|name| !name.is_empty());
         html! {
             @if let Some(address) = &self.address {
@@ -107,12 +107,12 @@ impl<'a> ShownFile<'a> {
 }
 
 /// Renders a file without a heading.
-pub fn content(file: &ShownFile<'_>) -> Markup {
+pub fn content(file: &ShownFile<'_>) -> Html {
     html! { (file.preview(TEXT_BYTES_MAX)) p .note { (file.link("Save")) } }
 }
 
 /// Renders the outputs of a job. Of very many, the later ones are only named, and then counted.
-pub fn outputs(files: &[ShownFile<'_>]) -> Markup {
+pub fn outputs(files: &[ShownFile<'_>]) -> Html {
     let (shown, rest) = files.split_at(files.len().min(SHOWN_MAX));
     let bytes_max = TEXT_BYTES_MAX.min(ALL_TEXT_BYTES_MAX / shown.len().max(1));
     html! {
@@ -132,7 +132,7 @@ pub fn outputs(files: &[ShownFile<'_>]) -> Markup {
 }
 
 /// Renders the beginning of the outputs, for a card.
-pub fn brief(files: &[ShownFile<'_>]) -> Markup {
+pub fn brief(files: &[ShownFile<'_>]) -> Html {
     html! {
         @for file in files.iter().take(BRIEF_FILES_MAX) {
             @if !file.name.is_empty() { p .note { (file.label()) " " (file.link("Save")) } }
@@ -142,7 +142,7 @@ pub fn brief(files: &[ShownFile<'_>]) -> Markup {
     }
 }
 
-fn omission_mark(files: &[ShownFile<'_>], shown: usize) -> Markup {
+fn omission_mark(files: &[ShownFile<'_>], shown: usize) -> Html {
     html! {
         @if files.len() > shown {
             p .cut { "Truncated: the first " (shown) " of " (files.len()) " files are shown." }

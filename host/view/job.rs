@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::file::{ShownFile, outputs};
 use crate::text::{TEXT_BYTES_MAX, block, printable};
@@ -31,7 +31,7 @@ pub struct JobView<'a> {
 }
 
 impl JobView<'_> {
-    pub fn render(&self) -> Markup {
+    pub fn render(&self) -> Html {
         let has_failed = self.proof.is_some_and(|proof| !proof.outcome().is_done());
         html! {
             @if let Some(proof) = self.proof { (self.summary(proof)) }
@@ -44,7 +44,7 @@ impl JobView<'_> {
         }
     }
 
-    fn summary(&self, proof: &SliceProof) -> Markup {
+    fn summary(&self, proof: &SliceProof) -> Html {
         let program = self.program.or_else(|| program_name(&proof.job().module));
         let names = [
             ("File", self.input_name.or_else(|| Some(self.inputs.first()?.name))),
@@ -66,7 +66,7 @@ impl JobView<'_> {
         }
     }
 
-    fn arguments(&self, proof: &SliceProof) -> Markup {
+    fn arguments(&self, proof: &SliceProof) -> Html {
         let Some(joined) = signed_args(proof, self.args) else {
             return html! { span .none { "known only by their digest" } };
         };
@@ -83,7 +83,7 @@ impl JobView<'_> {
         }
     }
 
-    fn sources(&self) -> Markup {
+    fn sources(&self) -> Html {
         html! {
             // A script is text, even if it looks like an image or a table.
             @for file in &self.scripts { (file.panel("Script", &file.text(TEXT_BYTES_MAX))) }
@@ -91,7 +91,7 @@ impl JobView<'_> {
         }
     }
 
-    fn log(&self, is_open: bool) -> Markup {
+    fn log(&self, is_open: bool) -> Html {
         let size = self.log.len();
         let shown = &self.log[size.saturating_sub(LOG_BYTES_MAX)..];
         html! {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use anyhow::{Context as _, ensure};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 pub use self::cell::NotebookCell;
 use crate::session::{
@@ -42,7 +42,7 @@ pub trait NotebookSource {
 /// The steps that are read so far.
 #[derive(Default)]
 pub struct Notebook {
-    pub html: Markup,
+    html: String,
     pub signers: Vec<String>,
     pub cells: u64,
     pub failed: u64,
@@ -95,11 +95,11 @@ impl Notebook {
                 );
             }
             self.show_changes();
-            let shown = match self.html.0.len() {
+            let shown = match self.html.len() {
                 ..HTML_BYTES_MAX => cell.render(&|content| source.address(number, content)),
                 _ => html! { p .cut { "Truncated: the page has no room for step " (number) "." } },
             };
-            self.html.0 += &shown.0;
+            self.html += &shown.into_string();
         }
         self.history.changes.clear();
         if let Some(record) = source.file(&format!("{number:06}.restored"))? {
@@ -115,6 +115,10 @@ impl Notebook {
         Ok(())
     }
 
+    pub fn html(&self) -> Html {
+        Html::from_already_escaped(self.html.clone())
+    }
+
     fn show_changes(&mut self) {
         let (computed, inputs): (Vec<_>, Vec<_>) =
             self.history.changes.iter().partition(|change| change.computed_by.is_some());
@@ -126,11 +130,11 @@ impl Notebook {
                 }
             }
         };
-        self.html.0 += &shown.0;
+        self.html += &shown.into_string();
     }
 }
 
-fn change_list(changes: &[&OutsideChange]) -> Markup {
+fn change_list(changes: &[&OutsideChange]) -> Html {
     html! {
         @for (index, change) in changes.iter().take(CHANGES_MAX).enumerate() {
             @if index > 0 { ", " }

@@ -1,7 +1,7 @@
 //! CSV and TSV as a table. Values stay text, so that no digit changes.
 
 use csv::{ByteRecord, ReaderBuilder};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::text::exact;
 
@@ -10,7 +10,7 @@ const COLUMNS_MAX: usize = 50;
 
 /// Renders a table, if the text has a header and rows of equal length. Standard output has no
 /// telling name, so its content decides.
-pub fn table(name: &str, text: &[u8], is_whole: bool) -> Option<Markup> {
+pub fn table(name: &str, text: &[u8], is_whole: bool) -> Option<Html> {
     let extension = std::path::Path::new(name).extension().unwrap_or_default();
     let (delimiters, is_guessed): (&[u8], _) = match extension.to_ascii_lowercase().to_str()? {
         "tsv" => (b"\t", false),

@@ -2,7 +2,7 @@
 
 use compute_proof::shown::is_hidden;
 pub use compute_proof::shown::printable;
-use maud::{Markup, PreEscaped, Render as _, html};
+use maud::{Html, ToHtml as _, html};
 
 /// Longest part of a file that is shown as text.
 pub const TEXT_BYTES_MAX: usize = 256 << 10;
@@ -11,7 +11,7 @@ pub const TEXT_BYTES_MAX: usize = 256 << 10;
 const BYTES_PER_INVALID: usize = 5;
 
 /// Renders code, a log or any other text. `label` is for screen readers.
-pub fn text(label: &str, bytes: &[u8]) -> Markup {
+pub fn text(label: &str, bytes: &[u8]) -> Html {
     let size = bytes.len() as u64;
     let shown = head(bytes, size, TEXT_BYTES_MAX);
     html! { (cut_mark(shown, size)) (block(label, shown)) }
@@ -29,7 +29,7 @@ pub fn head(bytes: &[u8], size: u64, bytes_max: usize) -> &[u8] {
     &head[..head.len() - last.map_or(0, |chunk| chunk.invalid().len())]
 }
 
-pub fn cut_mark(shown: &[u8], size: u64) -> Markup {
+pub fn cut_mark(shown: &[u8], size: u64) -> Html {
     html! {
         @if (shown.len() as u64) < size {
             p .cut { "Truncated: the first " (shown.len()) " of " (size) " bytes are shown." }
@@ -37,7 +37,7 @@ pub fn cut_mark(shown: &[u8], size: u64) -> Markup {
     }
 }
 
-pub fn block(label: &str, bytes: &[u8]) -> Markup {
+pub fn block(label: &str, bytes: &[u8]) -> Html {
     html! {
         pre tabindex="0" role="group" aria-label=(label) {
             // HTML drops the first line break of this element.
@@ -48,13 +48,13 @@ pub fn block(label: &str, bytes: &[u8]) -> Markup {
 }
 
 /// Renders each byte. Escapes are highlighted, which tells them from text that looks like one.
-pub fn exact(bytes: &[u8]) -> Markup {
+pub fn exact(bytes: &[u8]) -> Html {
     let mut html = String::new();
     for chunk in bytes.utf8_chunks() {
         let mut rest = chunk.valid();
         let is_escaped = |letter| !matches!(letter, '\t' | '\n') && is_hidden(letter);
         while let Some((at, letter)) = rest.match_indices(is_escaped).next() {
-            rest[..at].render_to(&mut html);
+            push_text(&mut html, &rest[..at]);
             rest = &rest[at + letter.len()..];
             match letter {
                 "\r" if rest.starts_with('\n') => {}
@@ -66,12 +66,16 @@ pub fn exact(bytes: &[u8]) -> Markup {
                 _ => push_escape(&mut html, &printable(letter)),
             }
         }
-        rest.render_to(&mut html);
+        push_text(&mut html, rest);
         if !chunk.invalid().is_empty() {
             push_escape(&mut html, &chunk.invalid().escape_ascii().to_string());
         }
     }
-    PreEscaped(html)
+    Html::from_already_escaped(html)
+}
+
+fn push_text(html: &mut String, text: &str) {
+    html.push_str(&text.to_html().into_string());
 }
 
 fn push_escape(html: &mut String, escape: &str) {
@@ -79,6 +83,6 @@ fn push_escape(html: &mut String, escape: &str) {
         Some(open) => html.truncate(open.len()),
         None => html.push_str("<mark>"),
     }
-    escape.render_to(html);
+    push_text(html, escape);
     html.push_str("</mark>");
 }

@@ -108,7 +108,7 @@ extern "C" fn view_session() {
     let request = ViewRequest::take();
     respond(&match notebook::of_pack(&request.by_name(), &|bytes| request.extract(bytes)) {
         Ok(book) => json!({
-            "html": book.html.into_string(),
+            "html": book.html().into_string(),
             "types": request.media_types(),
             "session": { "signers": book.signers, "cells": book.cells, "failed": book.failed },
         }),

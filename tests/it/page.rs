@@ -13,7 +13,7 @@ use std::net::TcpListener;
 use compute_proof::SliceProof;
 use serde_json::Value;
 
-use self::markup::{Element, Markup, unescape};
+use self::markup::{Element, Html, unescape};
 use crate::support::fixtures::{FAILING, returning};
 use crate::support::{Message, TestNode, Workplace, root, wait_until};
 
@@ -38,7 +38,7 @@ fn node_with_pages() -> (TestNode, Vec<String>) {
 }
 
 /// Returns the addresses in the navigation of a page.
-fn navigation(page: &Markup) -> Vec<String> {
+fn navigation(page: &Html) -> Vec<String> {
     let inside = page.elements.iter().skip_while(|element| element.name != "nav");
     let inside = inside.take_while(|element| element.name != "main");
     inside.filter_map(|element| element.attribute("href")).map(str::to_owned).collect()
@@ -64,7 +64,7 @@ fn add_unnamed(node: &TestNode, headers: &[(&str, &str)], module: &str) -> Strin
 /// Gets a page or a part of one, whose addresses are then paths of the node. All of them must
 /// be relative, because a proxy can have the node below a path.
 #[track_caller]
-fn page_of(node: &TestNode, headers: &[(&str, &str)], path: &str) -> Markup {
+fn page_of(node: &TestNode, headers: &[(&str, &str)], path: &str) -> Html {
     let mut page = parse(&node.request(&format!("GET {path}"), headers, b""));
     let is_nested = ["/runs/", "/proofs/", "/page/run/"].iter().any(|it| path.starts_with(it));
     let addresses = page.elements.iter_mut().flat_map(|element| &mut element.attributes);
@@ -85,10 +85,10 @@ fn page_of(node: &TestNode, headers: &[(&str, &str)], path: &str) -> Markup {
 
 /// Parses a document or a part of one, and asserts that it is well formed.
 #[track_caller]
-fn parse(response: &Message) -> Markup {
+fn parse(response: &Message) -> Html {
     let text = String::from_utf8(response.body.clone()).unwrap();
     assert_eq!(response.headers["content-type"], "text/html; charset=utf-8", "{text}");
-    Markup::parse(&text).unwrap_or_else(|fault| panic!("{fault}\n{text}"))
+    Html::parse(&text).unwrap_or_else(|fault| panic!("{fault}\n{text}"))
 }
 
 #[test]

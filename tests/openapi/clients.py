@@ -62,7 +62,7 @@ def use_from_typescript(url: str, description: Path, packages: Path, folder: Pat
     generate = [tools / "openapi-typescript", description, "-o", "api.d.ts"]
     subprocess.run(generate, cwd=folder, check=True, capture_output=True)
     options = ["--strict", "--target", "es2022", "--module", "nodenext", "--skipLibCheck"]
-    subprocess.run([packages / "typescript/bin/tsc", *options, "client.ts"], cwd=folder, check=True)
+    subprocess.run([packages / "typescript-7/bin/tsc", *options, "client.ts"], cwd=folder, check=True)
     subprocess.run(["node", "client.js", url], cwd=folder, check=True)
 
 

@@ -43,7 +43,7 @@ use compute_interface::log::Routes as _;
 use compute_interface::page::{Document, empty, heading, live, respond};
 use compute_interface::problem::HttpProblem;
 use compute_interface::spool::BodySpool;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use self::assets::{ASSETS, asset};
 use self::frame::frame;
@@ -130,7 +130,7 @@ fn render(
     state: &AppState,
     caller: &Caller,
     query: &str,
-) -> Result<Markup, HttpProblem> {
+) -> Result<Html, HttpProblem> {
     // The interval depends on how often a part changes, and on how much it costs to render.
     let live = |name, seconds| render_part(name, state, caller).map(|it| live(name, seconds, &it));
     Ok(html! {
@@ -167,7 +167,7 @@ fn render(
 }
 
 /// Renders a part that the script refreshes, if the caller may see its page.
-fn render_part(name: &str, state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+fn render_part(name: &str, state: &AppState, caller: &Caller) -> Result<Html, HttpProblem> {
     let sees = |page: UiPage| page.is_visible_to(caller, state);
     match name {
         "overview" => Ok(overview::render(state, caller)),

@@ -99,7 +99,7 @@ fn emptied_directory(changes: &[&GuestChange<'_>]) -> Option<PathBuf> {
         let is_open = !removed.contains(&directory) && settled.insert(directory.clone());
         let mut entries = is_open.then(|| fs::read_dir(directory))?.ok()?.flatten();
         // Git keeps the directory in which it runs.
-        let shown = change.shown().parent().filter(|it| *it != "")?.to_owned();
+        let shown = change.shown().parent().filter(|it| !it.is_empty())?.to_owned();
         entries.all(|entry| removed.contains(&entry.path())).then_some(shown)
     })
 }

@@ -72,13 +72,13 @@ impl PreviewSlot {
         let mounts = job.project.mounts.iter().map(|it| [&it.real, &it.directory.guest]);
         let mounts = Vec::from_iter(mounts.flatten().map(|path| path.as_os_str().as_bytes()));
         let command = (mounts, &job.request.job.args.0, args.pins.pins());
-        let name = Digest::of(&postcard::to_allocvec(&command)?);
+        let name = Digest::of(&postcard::to_vec(&command)?);
         Ok(Some(Self { path: state.join("previews").join(name.to_string()) }))
     }
 
     /// Makes `run` the last preview of the command.
     pub fn record(&self, run: &FinishedExec<'_>) -> anyhow::Result<()> {
-        let record = postcard::to_allocvec(&Preview::of(run)?)?;
+        let record = postcard::to_vec(&Preview::of(run)?)?;
         let store = || {
             let directory = self.path.parent().unwrap_or(&self.path);
             private_file::make_directory(directory)?;
@@ -131,7 +131,7 @@ impl Preview {
         Ok(Self {
             seed: job.world.seed,
             time_unix_ms: job.world.time_unix_ms,
-            program: Digest::of(&postcard::to_allocvec(&program)?),
+            program: Digest::of(&postcard::to_vec(&program)?),
             result: run.digest(),
             files: entries.iter().filter_map(|(path, entry)| hashes_of(path, entry)).collect(),
         })

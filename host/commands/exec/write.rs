@@ -225,7 +225,7 @@ fn objection(
     if let Some(why) = project.omits(mount, below, is_directory) {
         return Some(format!("left out of the guest's directory: {why}"));
     }
-    let paths = || below.ancestors().take_while(|path| *path != "");
+    let paths = || below.ancestors().take_while(|path| !path.is_empty());
     let needs_option = |path: &&Path| is_hidden(path) || path.ends_with(LOCAL_DATA);
     let hidden_top = paths().filter(needs_option).last()?;
     let is_named = paths().any(|path| hidden.excludes(path, is_directory || path != below));

@@ -171,8 +171,7 @@ pub(super) fn run(plan: &RunPlan<'_>) -> anyhow::Result<ExitStatus> {
                 requests.map = map_request(plan, &map.with_output(file))?;
             }
             if args.inputs.world.output.is_none() {
-                let map =
-                    Some(map).filter(|_| requests.map.job.world.output == OutputSource::Stdout);
+                let map = (requests.map.job.world.output == OutputSource::Stdout).then_some(map);
                 let reduce = reduce.as_ref().filter(|_| requests.reduce_as_tree.is_none());
                 map.into_iter().chain(reduce).for_each(|it| note_lost_files(it, &mut samples));
             }

@@ -5,7 +5,7 @@ use std::mem::discriminant;
 
 use compute_base::text::printable;
 use compute_layout::Verdict;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::ComparisonReport;
 use super::text::explanation_text;
@@ -24,7 +24,7 @@ struct TestCase<'a> {
 impl TestCase<'_> {
     /// GitLab shows only the text of a failure, and drops tests with equal class and name. Other
     /// readers need a time.
-    fn markup(&self, class: &str, details: &str) -> Markup {
+    fn markup(&self, class: &str, details: &str) -> Html {
         let message = printable(self.verdict.why().unwrap_or_default());
         let details = if details.is_empty() { &message } else { details };
         let kind = self.verdict.word();

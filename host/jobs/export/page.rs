@@ -12,7 +12,7 @@ use compute_layout::pack::STATIC_TITLE;
 use data_encoding::BASE64;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 use sha2::{Digest as _, Sha256};
 
 use crate::job::built_in;
@@ -161,7 +161,7 @@ pub fn page() -> &'static str {
 }
 
 /// Returns a page that only shows `body`: it has no proof, no file and no script.
-pub fn static_page(title: &str, body: &Markup) -> String {
+pub fn static_page(title: &str, body: &Html) -> String {
     let policy = "default-src 'none'; style-src 'unsafe-inline'; img-src data:";
     let page = html! {
         (DOCTYPE)
@@ -172,7 +172,7 @@ pub fn static_page(title: &str, body: &Markup) -> String {
                 meta name="color-scheme" content="light dark";
                 meta http-equiv="Content-Security-Policy" content=(policy);
                 title { (title) " – " (STATIC_TITLE) }
-                style { (PreEscaped(STYLE)) }
+                style { (Html::from_already_escaped_const(STYLE)) }
             }
             body {
                 header { h1 { (title) } }
@@ -205,7 +205,7 @@ impl Packed<'_> {
                 }
             }
             // The web UI adds a file that the node does not have.
-            (PreEscaped("<!-- original -->"))
+            (Html::from_already_escaped_const("<!-- original -->"))
         };
         let title = html! { title { (self.title) " – Check a proof" } };
         let (before, after) = page().split_once(FILES).expect("a test looks for this place");

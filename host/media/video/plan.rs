@@ -82,7 +82,7 @@ mod tests {
     use compute_split::recipe::Piece;
 
     fn bytes_of(magic: [u8; 8], value: &impl Serialize) -> Vec<u8> {
-        [&magic[..], &postcard::to_allocvec(value).unwrap()].concat()
+        [&magic[..], &postcard::to_vec(value).unwrap()].concat()
     }
 
     #[test]

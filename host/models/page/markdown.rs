@@ -1,11 +1,11 @@
 //! Markdown of a model as HTML. The model's own HTML stays text, and it loads no image.
 
-use maud::{Markup, PreEscaped};
+use maud::Html;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 use compute_base::text::printable;
 
-pub fn markdown(text: &str) -> Markup {
+pub fn markdown(text: &str) -> Html {
     let text: Vec<String> =
         text.lines().map(|line| printable(&line.replace('\t', "    "))).collect();
     let text = text.join("\n");
@@ -26,7 +26,7 @@ pub fn markdown(text: &str) -> Markup {
     });
     let mut html = String::new();
     pulldown_cmark::html::push_html(&mut html, events);
-    PreEscaped(html)
+    Html::from_already_escaped(html)
 }
 
 #[cfg(test)]

@@ -12,7 +12,7 @@ use crate::offer::Price;
 const COLUMNS: [&str; 3] = ["price", "lane", "provider"];
 
 /// Separators of columns. The earlier one is tried first.
-const SEPARATORS: [u8; 4] = [b',', b';', b'\t', b'|'];
+const SEPARATORS: [u8; 4] = *b",;\t|";
 
 /// Separator that no text has, for a list with one column: there, a comma is a part of the price.
 const NO_SEPARATOR: u8 = 0x1f;

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use compute_interface::figures::{count, counted, span};
 
@@ -24,7 +24,7 @@ const GAP: f64 = 8.0;
 /// Returns the figure. `offers` are pairs of time and price, the oldest first. The table next to
 /// the plot has the same data for readers who do not see the plot. Classes select the colors,
 /// which differ in light and dark mode.
-pub fn figure(offers: &[(u64, u64)], now_ms: u64) -> Markup {
+pub fn figure(offers: &[(u64, u64)], now_ms: u64) -> Html {
     let prices = || offers.iter().map(|(_, price)| *price);
     let (lowest, highest) =
         (prices().min().unwrap_or_default(), prices().max().unwrap_or_default());

@@ -195,8 +195,7 @@ impl<S: Read + Write> Channel<S> {
     pub fn queue(&mut self, message: &impl Serialize) -> io::Result<()> {
         let start = self.outgoing.len();
         self.outgoing.extend([0; 4]);
-        let outgoing = std::mem::take(&mut self.outgoing);
-        self.outgoing = postcard::to_extend(message, outgoing).map_err(io::Error::other)?;
+        postcard::to_extend(message, &mut self.outgoing).map_err(io::Error::other)?;
         let len = (self.outgoing.len() - start - 4) as u32;
         self.outgoing[start..start + 4].copy_from_slice(&len.to_le_bytes());
         Ok(())

@@ -339,7 +339,7 @@ impl WorkerPool {
     fn stored(&self, module: &Digest, invocation: &Invocation) -> Option<StoredSnapshot> {
         let has_root = invocation.assets.iter().any(|asset| asset.is_root_tree());
         let store = self.snapshots.clone().filter(|_| has_root && invocation.tenant.is_empty())?;
-        let job = SnapshotKey::of(invocation).to_bytes().ok()?;
+        let job = SnapshotKey::of(invocation).to_bytes()?;
         Some(StoredSnapshot::new(store, &[module.as_bytes(), self.settings.as_bytes(), &job]))
     }
 

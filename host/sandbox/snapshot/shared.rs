@@ -102,7 +102,7 @@ impl Snapshot {
             met: self.met.clone(),
             world: self.world.clone(),
         };
-        let (Ok(state), Ok(map)) = (postcard::to_allocvec(&state), map(file)) else { return false };
+        let (Ok(state), Ok(map)) = (postcard::to_vec(&state), map(file)) else { return false };
         let fits = state.len() <= STATE_BYTES_MAX;
         if fits {
             let state = [&(state.len() as u64).to_le_bytes()[..], &state].concat();

@@ -225,7 +225,7 @@ pub async fn show(
             let content = ImmutableContent { media_type: negotiate::WASM, digest, bytes };
             return Ok(with_reservation(content.respond(&headers)?, reservation));
         }
-        let adder = Some(caller.name()).filter(|_| !caller.may(Permission::Admin));
+        let adder = (!caller.may(Permission::Admin)).then(|| caller.name());
         let earlier = view.stored.earlier_builds(&key, adder.as_deref())?;
         let body = ModuleBody { earlier, ..describe(digest, record, view.names_of(&digest)?) };
         Ok(Json(body).into_response())

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::file::ShownFile;
 use crate::session::{StepHead, StepOutput, is_visible_path};
@@ -34,7 +34,7 @@ impl NotebookCell<'_> {
         self.output.is_none_or(|output| output.failed)
     }
 
-    pub fn render(&self, address: ContentAddress<'_>) -> Markup {
+    pub fn render(&self, address: ContentAddress<'_>) -> Html {
         let number = self.step.map(|(number, _)| number);
         let title = number.map_or_else(|| "Step".to_owned(), |number| format!("Step {number}"));
         let runtime = self.known_runtime();
@@ -84,7 +84,7 @@ impl NotebookCell<'_> {
     }
 }
 
-fn results(title: &str, output: &StepOutput<'_>, address: ContentAddress<'_>) -> Markup {
+fn results(title: &str, output: &StepOutput<'_>, address: ContentAddress<'_>) -> Html {
     let files = Vec::from_iter(output.files.iter().filter(|(path, _)| !path.ends_with('/')));
     html! {
         @if !output.stdout.is_empty() { (printed(title, output.stdout, address)) }
@@ -113,7 +113,7 @@ fn results(title: &str, output: &StepOutput<'_>, address: ContentAddress<'_>) ->
 }
 
 /// Also shows the end of a long output, because a traceback is there.
-fn printed(title: &str, bytes: &[u8], address: ContentAddress<'_>) -> Markup {
+fn printed(title: &str, bytes: &[u8], address: ContentAddress<'_>) -> Html {
     html! {
         div .printed {
             (text(&format!("{title}: output"), bytes))
@@ -126,7 +126,7 @@ fn printed(title: &str, bytes: &[u8], address: ContentAddress<'_>) -> Markup {
     }
 }
 
-fn omitted(count: usize, what: &str) -> Markup {
+fn omitted(count: usize, what: &str) -> Html {
     html! {
         @if count > FILES_MAX {
             p .cut { "Truncated: the first " (FILES_MAX) " of " (count) " " (what) " are shown." }

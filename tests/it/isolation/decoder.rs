@@ -27,7 +27,7 @@ const FORWARD: &str = r#"(module
 fn threads_and_the_prefix_cache_change_neither_output_nor_gas() {
     // Blocks of Q8_0 with a small scale, and enough of them for a worker with threads.
     let mut weights = noise(1, 17 << 20);
-    weights.chunks_exact_mut(34).for_each(|block| block[1] = 0x14);
+    weights.as_chunks_mut::<34>().0.iter_mut().for_each(|block| block[1] = 0x14);
     let matrix = |index: u32, rows: u32| [8, 1, index * 34_000, 0, rows, 256];
     let graph = [
         &[1][..],

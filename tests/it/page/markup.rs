@@ -22,13 +22,13 @@ impl Element {
     }
 }
 
-pub struct Markup {
+pub struct Html {
     pub text: String,
     pub elements: Vec<Element>,
     texts: Vec<String>,
 }
 
-impl Markup {
+impl Html {
     /// Parses a document, or returns the first fault.
     pub fn parse(text: &str) -> Result<Self, String> {
         let (mut elements, mut texts, mut open, mut ids) =

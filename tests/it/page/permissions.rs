@@ -6,7 +6,7 @@ use std::fmt::Write as _;
 use compute_interface::access::Secret;
 use compute_jobs::job::{IMAGE, Workload};
 
-use super::markup::Markup;
+use super::markup::Html;
 use super::{PARTS, UNUSED_PAGES, add_unnamed, navigation, parse, run_slice};
 use crate::support::fixtures::ENDLESS;
 use crate::support::{Message, TestNode, wait_until};
@@ -35,7 +35,7 @@ pub fn get_as(node: &TestNode, token: &str, path: &str) -> Message {
 }
 
 #[track_caller]
-pub fn page_as(node: &TestNode, token: &str, path: &str) -> Markup {
+pub fn page_as(node: &TestNode, token: &str, path: &str) -> Html {
     parse(&get_as(node, token, path))
 }
 

@@ -5,7 +5,7 @@ use compute_interface::figures::count;
 use compute_interface::page::TableColumn::{Number, Text};
 use compute_interface::page::table;
 use compute_market::{EntryKind, Money, MonthlyBill};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::money::rounded;
 
@@ -22,7 +22,7 @@ pub fn purpose(kind: EntryKind, lane: &str) -> String {
     }
 }
 
-pub fn monthly_bill(bill: &MonthlyBill) -> Markup {
+pub fn monthly_bill(bill: &MonthlyBill) -> Html {
     let MonthlyBill { account, unit, month, opening, lines, closing, months } = bill;
     let balance = |name, amount: &Money| {
         [html! { strong { (name) } }, html! {}, html! {}, html! { strong { (amount) } }]

@@ -11,7 +11,7 @@ use compute_interface::page::{empty, heading, table};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query;
 use compute_market::{Account, AccountSummary, LedgerEntry, Money, Month, PriceList};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -39,11 +39,7 @@ struct AccountQuery {
 }
 
 /// Renders the page of an account.
-pub async fn account(
-    state: &AppState,
-    caller: &Caller,
-    query: &str,
-) -> Result<Markup, HttpProblem> {
+pub async fn account(state: &AppState, caller: &Caller, query: &str) -> Result<Html, HttpProblem> {
     let AccountQuery { account, until, month } =
         query::parse(query, &AccountQuery::into_params(|| None))?;
     let (reader, now_ms) = (AccountReader::new(state, caller), state.slices.now_ms());
@@ -98,7 +94,7 @@ async fn statement(
     figures: &AccountSummary,
     until: Option<u64>,
     caller: &Caller,
-) -> Result<Markup, HttpProblem> {
+) -> Result<Html, HttpProblem> {
     let AccountSummary { account, unit, entries, .. } = figures;
     if *entries == 0 {
         return Ok(empty("No entries yet", &html! { "Deposits and charges appear here." }));
@@ -139,7 +135,7 @@ async fn statement(
 }
 
 /// Renders what an entry is for. Only its own token can open a run.
-fn subject(entry: &LedgerEntry, caller: &Caller) -> Markup {
+fn subject(entry: &LedgerEntry, caller: &Caller) -> Html {
     let text = purpose(entry.kind, entry.run.as_ref().map_or("", |run| &run.lane));
     let own = entry.run.as_ref().filter(|run| caller.tenant.token() == Some(&run.token));
     html! {
@@ -152,12 +148,12 @@ fn subject(entry: &LedgerEntry, caller: &Caller) -> Markup {
 }
 
 /// Renders the prices of this node, if it charges.
-pub fn price_list(state: &AppState, caller: &Caller) -> Markup {
+pub fn price_list(state: &AppState, caller: &Caller) -> Html {
     let list = state.market.market.price_list().filter(|_| caller.may(Permission::Run));
     html! { @if let Some(list) = list { h2 { "This node" } (price_table(&list)) } }
 }
 
-pub fn price_table(list: &PriceList) -> Markup {
+pub fn price_table(list: &PriceList) -> Html {
     let rows = list.rates().map(|(name, rates)| {
         let prices = [rates.run, rates.gas, rates.bytes];
         let [run, gas, bytes] = prices.map(|price| html! { (price.money()) });

@@ -15,7 +15,7 @@ use compute_interface::figures::{ago, bytes, count, short, span};
 use compute_interface::page::TableColumn::{Number, Text};
 use compute_interface::page::{empty, field, live, table};
 use compute_interface::problem::HttpProblem;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Bundles of each state that are read for the page, and for a search.
 const LISTED_MAX: usize = 100;
@@ -25,7 +25,7 @@ const SEARCHED_MAX: usize = 10_000;
 const ROWS_MAX: usize = 25;
 const FAILURES_MAX: usize = 10;
 
-pub fn page(courier: &Courier, caller: &Caller, query: &str) -> Result<Markup, HttpProblem> {
+pub fn page(courier: &Courier, caller: &Caller, query: &str) -> Result<Html, HttpProblem> {
     let is_admin = caller.may(Permission::Admin);
     let name = query.split('&').find_map(|pair| pair.strip_prefix("name=")).filter(|_| is_admin);
     let name = name.unwrap_or_default().replace('+', " ");
@@ -44,7 +44,7 @@ pub fn page(courier: &Courier, caller: &Caller, query: &str) -> Result<Markup, H
 }
 
 /// Renders the figures, the bundles whose names contain `name`, and the peers.
-pub fn part(courier: &Courier, caller: &Caller, name: &str) -> Result<Markup, HttpProblem> {
+pub fn part(courier: &Courier, caller: &Caller, name: &str) -> Result<Html, HttpProblem> {
     let max = if name.is_empty() { LISTED_MAX } else { SEARCHED_MAX };
     let listing = courier.listing(name, max).map_err(|it| HttpProblem::of_host("store", &it))?;
     let now_ms = courier.now_ms();
@@ -86,7 +86,7 @@ pub fn part(courier: &Courier, caller: &Caller, name: &str) -> Result<Markup, Ht
     })
 }
 
-fn figures(courier: &Courier) -> Result<Markup, HttpProblem> {
+fn figures(courier: &Courier) -> Result<Html, HttpProblem> {
     let tally = courier.tally();
     let oldest_ms = courier
         .store()
@@ -124,7 +124,7 @@ fn figures(courier: &Courier) -> Result<Markup, HttpProblem> {
     })
 }
 
-fn failed(receipts: &[Receipt], is_admin: bool, now_ms: u64) -> Markup {
+fn failed(receipts: &[Receipt], is_admin: bool, now_ms: u64) -> Html {
     let rows =
         receipts.iter().take(if is_admin { ROWS_MAX } else { FAILURES_MAX }).map(|receipt| {
             let wait = Duration::from_millis(receipt.due_ms.saturating_sub(now_ms));
@@ -167,7 +167,7 @@ fn failed(receipts: &[Receipt], is_admin: bool, now_ms: u64) -> Markup {
     }
 }
 
-fn waiting(courier: &Courier, receipts: &[Receipt], now_ms: u64) -> Markup {
+fn waiting(courier: &Courier, receipts: &[Receipt], now_ms: u64) -> Html {
     let rows = receipts.iter().take(ROWS_MAX).map(|receipt| {
         let why = courier.missing_route(receipt);
         let why = why.as_deref().unwrap_or("no attempt has ended yet");
@@ -183,7 +183,7 @@ fn waiting(courier: &Courier, receipts: &[Receipt], now_ms: u64) -> Markup {
     table("The oldest first", columns, rows)
 }
 
-fn received(listing: &CourierListing, now_ms: u64) -> Markup {
+fn received(listing: &CourierListing, now_ms: u64) -> Html {
     let rows = listing.received.iter().take(ROWS_MAX).map(|it| {
         let name = html! {
             (title(it.name.as_ref(), &it.id))
@@ -213,7 +213,7 @@ fn received(listing: &CourierListing, now_ms: u64) -> Markup {
     table("The newest first", columns, rows)
 }
 
-fn peers(listing: &CourierListing) -> Markup {
+fn peers(listing: &CourierListing) -> Html {
     if listing.peers.is_empty() {
         let hint = html! {
             "To send, add the receiver with " (command("peer add NAME INVITATION --default"))
@@ -231,15 +231,15 @@ fn peers(listing: &CourierListing) -> Markup {
     table("The nodes that this node knows", [Text("Peer"), Text("Address"), Text("Key")], rows)
 }
 
-fn title(name: Option<&BundleName>, id: &ReceiptId) -> Markup {
+fn title(name: Option<&BundleName>, id: &ReceiptId) -> Html {
     name.map_or_else(|| short(&id.to_string()), |name| html! { (printable(name.as_str())) })
 }
 
-fn destination(receipt: &Receipt) -> Markup {
+fn destination(receipt: &Receipt) -> Html {
     html! { @if let Some(name) = &receipt.destination { (name) } @else { "the default peer" } }
 }
 
-fn command(arguments: &str) -> Markup {
+fn command(arguments: &str) -> Html {
     html! { code { (program::name()) " courier " (arguments) } }
 }
 

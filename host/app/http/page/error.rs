@@ -6,7 +6,7 @@ use axum::response::Response;
 use compute_base::text::printable;
 use compute_interface::page::{heading, respond};
 use compute_interface::problem::PROBLEM;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::frame::public_frame;
 
@@ -34,7 +34,7 @@ pub async fn as_page(response: Response, root: &str) -> Response {
 }
 
 /// Renders an error message as a sentence, with the text between backticks as code.
-pub fn sentence(message: &str) -> Markup {
+pub fn sentence(message: &str) -> Html {
     let mut text = format!("{}.", printable(message));
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();

@@ -8,7 +8,7 @@ use compute_interface::page::{field, offer};
 use compute_jobs::job::USER_NAMES;
 use compute_jobs::modules::Listed;
 use compute_sandbox::{ROOT_TREE, SCRIPT_ASSET};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::http::AppState;
 
@@ -16,7 +16,7 @@ use crate::http::AppState;
 const MODULES_MAX: usize = 200;
 
 /// Renders the offer, with the modules of the caller and the built-in workloads.
-pub fn run_offer(state: &AppState, caller: &Caller) -> Markup {
+pub fn run_offer(state: &AppState, caller: &Caller) -> Html {
     let newest = || Some(state.slices.modules_of(caller).ok()?.newest(MODULES_MAX).ok()?.0);
     let modules = newest().unwrap_or_default();
     let runtimes = state.runtimes.list().unwrap_or_default();
@@ -42,7 +42,7 @@ pub fn run_offer(state: &AppState, caller: &Caller) -> Markup {
     offer("run", kinds, "Run a module", &fields)
 }
 
-fn options(module: &Listed) -> Markup {
+fn options(module: &Listed) -> Html {
     let digest = module.digest.to_string();
     html! {
         @for name in &module.names { option value={ "module=" (name) } { (name) } }
@@ -51,7 +51,7 @@ fn options(module: &Listed) -> Markup {
 }
 
 /// Renders the offer for a Python script. The value of each Python is the query of its job.
-pub fn script_offer(state: &AppState, caller: &Caller) -> Markup {
+pub fn script_offer(state: &AppState, caller: &Caller) -> Html {
     let runtimes = state.runtimes.list().unwrap_or_default();
     let find_plain = || state.slices.modules_of(caller).ok()?.find(&PYTHON.parse().ok()?).ok();
     let plain = find_plain();
@@ -92,7 +92,7 @@ fn query_of(runtime: &StoredRuntime) -> String {
         .finish()
 }
 
-fn arguments() -> Markup {
+fn arguments() -> Html {
     let input = html! {
         input name="args" maxlength="1000" autocomplete="off" autocapitalize="none"
             spellcheck="false" placeholder="separated by spaces";

@@ -3,7 +3,7 @@
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::page::Document;
-use maud::{DOCTYPE, Markup, html};
+use maud::{DOCTYPE, Html, html};
 
 use super::assets::{ASSETS, PageAsset};
 use super::money::estimates;
@@ -16,7 +16,7 @@ const ICON: &str = "data:image/svg+xml,%3Csvg xmlns='http://www.w3.org/2000/svg'
 16'%3E%3Cpath fill='%234f6bed' d='M1 1h14v6H9v8H1z'/%3E%3C/svg%3E";
 
 /// Puts a document that belongs to `page` into the frame.
-pub fn frame(state: &AppState, caller: &Caller, page: UiPage, document: &Document) -> Markup {
+pub fn frame(state: &AppState, caller: &Caller, page: UiPage, document: &Document) -> Html {
     let Document { title, root, body } = document;
     let market = &state.market.market;
     let payer = market.account_of(&caller.tenant).zip(market.price_list());
@@ -58,7 +58,7 @@ pub fn frame(state: &AppState, caller: &Caller, page: UiPage, document: &Documen
 }
 
 /// Returns a page for a visitor without a token.
-pub fn public_frame(title: &str, root: &str, body: &Markup) -> Markup {
+pub fn public_frame(title: &str, root: &str, body: &Html) -> Html {
     html! {
         (DOCTYPE)
         html lang="en" {
@@ -71,7 +71,7 @@ pub fn public_frame(title: &str, root: &str, body: &Markup) -> Markup {
     }
 }
 
-fn head(title: &str, root: &str, assets: &[PageAsset]) -> Markup {
+fn head(title: &str, root: &str, assets: &[PageAsset]) -> Html {
     html! {
         head {
             meta charset="utf-8";

@@ -16,7 +16,7 @@ use compute_interface::page::TableColumn::{Number, Text};
 use compute_interface::page::{field, heading, respond, table};
 use compute_interface::problem::HttpProblem;
 use compute_market::{Market, Storefront};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::buyer::price_table;
 use super::error;
@@ -92,7 +92,7 @@ pub async fn sign_in_layer(
     page
 }
 
-fn sign_in_form(market: &Market, root: &str) -> Markup {
+fn sign_in_form(market: &Market, root: &str) -> Html {
     let body = html! {
         (heading("Sign in", "Paste your token or your invitation."))
         form #sign-in .panel.fields.scripted {

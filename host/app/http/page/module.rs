@@ -17,7 +17,7 @@ use compute_interface::query::Parameters;
 use compute_jobs::modules::{CompilerPermit, ModuleKey, ModuleName, StoredError};
 use compute_sandbox::{GateLimits, GateReport};
 use compute_tasks::problems::of_module;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use utoipa::IntoParams;
@@ -90,7 +90,7 @@ fn render(
     Ok(Document { title, root: "../", body })
 }
 
-fn findings(report: &GateReport, limits: &GateLimits) -> Markup {
+fn findings(report: &GateReport, limits: &GateLimits) -> Html {
     let mut facts = facts(report, limits);
     facts.extend(report.functions.iter().map(|function| ("function", function.clone())));
     facts.sort_by_key(|(label, _)| *label == "digest");

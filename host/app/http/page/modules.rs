@@ -9,12 +9,12 @@ use compute_interface::problem::HttpProblem;
 use compute_jobs::modules::{Listed, ModuleName, ModuleRecord};
 use compute_tasks::problems::of_stored;
 use compute_tasks::service::SliceService;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 /// Limit on shown modules. `/v1/modules` lists all of them.
 const MODULES_MAX: usize = 100;
 
-pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {
+pub fn render(service: &SliceService, caller: &Caller) -> Result<Html, HttpProblem> {
     let newest = service.modules_of(caller).and_then(|view| view.newest(MODULES_MAX));
     let (listed, all) = newest.map_err(|error| of_stored(&error))?;
     if listed.is_empty() {
@@ -45,7 +45,7 @@ pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpPro
     })
 }
 
-fn row(module: &Listed, caller: &Caller, now_ms: u64) -> Markup {
+fn row(module: &Listed, caller: &Caller, now_ms: u64) -> Html {
     let digest = module.digest.to_string();
     let names: Vec<&str> = module.names.iter().map(ModuleName::as_str).collect();
     html! {
@@ -89,7 +89,7 @@ fn may_remove(caller: &Caller, record: &ModuleRecord) -> bool {
 }
 
 /// Renders the link to the drop area.
-pub fn actions(caller: &Caller) -> Markup {
+pub fn actions(caller: &Caller) -> Html {
     html! {
         @if caller.may(Permission::Upload) {
             p .actions.scripted { a .button href="./" { "Add a module" } }
@@ -98,7 +98,7 @@ pub fn actions(caller: &Caller) -> Markup {
 }
 
 /// Renders the offer that stores a dropped module.
-pub fn upload_offer(caller: &Caller) -> Markup {
+pub fn upload_offer(caller: &Caller) -> Html {
     let name = html! {
         input name="name" maxlength="64" autocomplete="off" autocapitalize="none" spellcheck="false"
             placeholder="that of the file";

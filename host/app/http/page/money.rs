@@ -2,7 +2,7 @@
 
 use compute_jobs::job::Workload;
 use compute_market::{Money, PriceList, Rates};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde_json::{Map, Value, json};
 
 /// Runs of a built-in workload that a person can imagine, with the sums that they have used.
@@ -62,7 +62,7 @@ pub fn estimates(list: &PriceList) -> String {
 }
 
 /// Renders an amount in cents. The control of [`exact_control`] shows all its decimals instead.
-pub fn money(amount: Money) -> Markup {
+pub fn money(amount: Money) -> Html {
     match amount.in_cents() {
         Money::ZERO if amount > Money::ZERO => rounded("<0.01", amount),
         Money::ZERO if amount < Money::ZERO => rounded("-<0.01", amount),
@@ -70,18 +70,18 @@ pub fn money(amount: Money) -> Markup {
     }
 }
 
-pub fn rounded(shown: &str, exact: Money) -> Markup {
+pub fn rounded(shown: &str, exact: Money) -> Html {
     match shown == exact.to_string() {
         true => html! { (shown) },
         false => html! { span .money title=(exact) { span { (shown) } } },
     }
 }
 
-pub fn exact_control() -> Markup {
+pub fn exact_control() -> Html {
     html! { label .check { input #exact type="checkbox"; "Exact amounts" } }
 }
 
 /// Renders an amount as one of the large figures at the top of a page.
-pub fn tile(name: &str, amount: Money, unit: &str) -> Markup {
+pub fn tile(name: &str, amount: Money, unit: &str) -> Html {
     html! { div { dt { (name) } dd { (money(amount)) " " span .note { (unit) } } } }
 }

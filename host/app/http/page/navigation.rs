@@ -2,7 +2,7 @@
 
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::http::AppState;
 
@@ -120,7 +120,7 @@ impl UiPage {
 }
 
 /// Renders the links to the pages that the caller may see.
-pub fn navigation(state: &AppState, caller: &Caller, current: UiPage, root: &str) -> Markup {
+pub fn navigation(state: &AppState, caller: &Caller, current: UiPage, root: &str) -> Html {
     let pages = UiPage::ALL.into_iter().filter(|page| page.is_visible_to(caller, state));
     let pages = pages.filter(|page| *page == current || page.is_in_use(state));
     html! {

@@ -3,12 +3,12 @@
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::figures::{bytes, count, counted, long, span};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::error::sentence;
 use crate::http::AppState;
 
-pub fn render(state: &AppState, caller: &Caller) -> Markup {
+pub fn render(state: &AppState, caller: &Caller) -> Html {
     let runner = &state.slices.runner;
     let permissions: Vec<&str> = Permission::ALL
         .into_iter()

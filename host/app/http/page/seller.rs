@@ -11,7 +11,7 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::remote::{Invitation, Invitee, RemoteRecord};
 use compute_market::{Account, AccountSummary, Money};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use utoipa::IntoParams;
@@ -70,11 +70,11 @@ const fn is_buyer(figures: &&AccountSummary) -> bool {
     matches!(figures.account, Account::Buyer(_))
 }
 
-fn link(account: &Account) -> Markup {
+fn link(account: &Account) -> Html {
     html! { a href={ "account?account=" (account) } { (name(account)) } }
 }
 
-pub async fn customers(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+pub async fn customers(state: &AppState, caller: &Caller) -> Result<Html, HttpProblem> {
     let (accounts, usage) = read(state, caller).await?;
     let (buyers, unit) = (accounts.iter().filter(is_buyer), state.market.market.unit());
     let rows = buyers.clone().map(|AccountSummary { account, balance, held, used, .. }| {
@@ -112,7 +112,7 @@ pub async fn customers(state: &AppState, caller: &Caller) -> Result<Markup, Http
     })
 }
 
-pub async fn earnings(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+pub async fn earnings(state: &AppState, caller: &Caller) -> Result<Html, HttpProblem> {
     let (accounts, usage) = read(state, caller).await?;
     let unit = state.market.market.unit();
     let house = accounts.iter().filter(|figures| figures.account == Account::House);
@@ -156,7 +156,7 @@ fn transfer_form<'a>(
     accounts: impl Iterator<Item = &'a AccountSummary>,
     kinds: &[&str],
     unit: &str,
-) -> Markup {
+) -> Html {
     html! {
         form #transfer .scripted data-unit=(unit) {
             h2 { "Record a payment" }

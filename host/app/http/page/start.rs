@@ -4,12 +4,12 @@ use compute_base::program;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::page::offer;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::http::AppState;
 
 /// Renders the drop area, the offers that the caller may use, and the place for their results.
-pub fn drop_area(state: &AppState, caller: &Caller) -> Markup {
+pub fn drop_area(state: &AppState, caller: &Caller) -> Html {
     let may_run = caller.may(Permission::Run);
     let check = html! {
         p .note { "Runs the job again in this browser, in a new tab. Drop the job's files too." }

@@ -11,7 +11,7 @@ use compute_interface::page::TableColumn::Text;
 use compute_interface::page::{empty, table};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -31,7 +31,7 @@ pub fn registry(state: &AppState) -> Result<Arc<dyn TokenRegistry>, HttpProblem>
     state.tokens.clone().ok_or_else(|| HttpProblem::internal("this node does not serve"))
 }
 
-pub fn render(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+pub fn render(state: &AppState, caller: &Caller) -> Result<Html, HttpProblem> {
     let tokens = registry(state)?.list().map_err(|error| HttpProblem::of_host("store", &error))?;
     let create = html! {
         "Create a token with "
@@ -47,7 +47,7 @@ pub fn render(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> 
     Ok(html! { (table("The tokens in the config", columns, rows)) p .note { (create) } })
 }
 
-fn row(name: &str, entry: &TokenEntry, caller: &Caller) -> [Markup; 5] {
+fn row(name: &str, entry: &TokenEntry, caller: &Caller) -> [Html; 5] {
     let permissions: Vec<&str> = entry.permissions.iter().map(|one| one.name()).collect();
     let validity = match entry.expires {
         None => html! { "unlimited" },

@@ -10,7 +10,7 @@ use compute_interface::page::TableColumn::{Number, Text};
 use compute_interface::page::{empty, table};
 use compute_interface::problem::HttpProblem;
 use compute_market::{Account, AccountSummary, LedgerEntry, Money};
-use maud::{Markup, html};
+use maud::{Html, html};
 use parking_lot::Mutex;
 
 use super::accounts::AccountReader;
@@ -94,7 +94,7 @@ impl AccountUsage {
     }
 
     /// Renders a warning if the sums are incomplete.
-    pub fn warning(&self) -> Markup {
+    pub fn warning(&self) -> Html {
         html! {
             @if self.unread > 0 {
                 p .bad {
@@ -106,7 +106,7 @@ impl AccountUsage {
     }
 
     /// Renders the charges of each day.
-    pub fn chart(&self, unit: &str, now_ms: u64) -> Markup {
+    pub fn chart(&self, unit: &str, now_ms: u64) -> Html {
         if self.days.is_empty() {
             let hint = html! { "The charges of the last " (DAYS) " days appear here." };
             return empty("No usage yet", &hint);

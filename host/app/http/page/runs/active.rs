@@ -10,7 +10,7 @@ use compute_interface::problem::HttpProblem;
 use compute_runner::ActiveRun;
 use compute_tasks::runs::{ListRuns, RunState};
 use compute_tasks::service::SliceService;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::list::{module, table};
 use super::run::{gas, usual_gas};
@@ -18,7 +18,7 @@ use super::run::{gas, usual_gas};
 /// Limit on the waiting tasks that the web UI shows.
 const WAITING_MAX: usize = 10;
 
-pub fn render(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {
+pub fn render(service: &SliceService, caller: &Caller) -> Result<Html, HttpProblem> {
     let sees_all = caller.may(Permission::Admin);
     let mut running = service.runner.running();
     running.retain(|run| sees_all || run.tenant == caller.tenant);
@@ -55,7 +55,7 @@ fn running_table(
     running: &[ActiveRun],
     shows_token: bool,
     now_ms: u64,
-) -> Result<Markup, HttpProblem> {
+) -> Result<Html, HttpProblem> {
     let runner = &service.runner;
     Ok(html! {
         table .stacks {

@@ -9,7 +9,7 @@ use compute_interface::page::table;
 use compute_interface::problem::HttpProblem;
 use compute_jobs::job::Tenant;
 use compute_tasks::service::SliceService;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 const HOUR_MS: u64 = 3_600_000;
 const HOURS: usize = 24;
@@ -25,7 +25,7 @@ struct Hour {
 }
 
 /// Draws the hours of the clock, the oldest first.
-pub fn figure(service: &SliceService, tenants: &[Tenant]) -> Result<Markup, HttpProblem> {
+pub fn figure(service: &SliceService, tenants: &[Tenant]) -> Result<Html, HttpProblem> {
     let first = (service.now_ms() / HOUR_MS).saturating_sub(HOURS as u64 - 1);
     let mut hours = vec![Hour::default(); HOURS];
     for proof in service.runs.newest_proofs(tenants).take(RUNS_MAX) {

@@ -15,7 +15,7 @@ use compute_tasks::runs::{
     ListRuns, MODULE_DIGITS_MIN, RunPage, RunPosition, RunState, RunSummary, RunsError,
 };
 use compute_tasks::service::SliceService;
-use maud::{Markup, html};
+use maud::{Html, html};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 
@@ -121,7 +121,7 @@ impl ListQuery {
 }
 
 /// Renders the newest runs.
-pub fn newest(service: &SliceService, caller: &Caller) -> Result<Markup, HttpProblem> {
+pub fn newest(service: &SliceService, caller: &Caller) -> Result<Html, HttpProblem> {
     let tenant = &caller.tenant;
     let after = Some(service.runs.after_unfinished());
     let page =
@@ -151,7 +151,7 @@ fn visible_tenants(state: &AppState, scope: &RunScope) -> Result<Vec<Tenant>, Ht
 }
 
 /// Renders the list, a page at a time, and the chart of the last hours.
-pub fn list(state: &AppState, caller: &Caller, query: &str) -> Result<Markup, HttpProblem> {
+pub fn list(state: &AppState, caller: &Caller, query: &str) -> Result<Html, HttpProblem> {
     let service = &state.slices;
     let uri = format!("/?{query}").parse::<Uri>();
     let uri = uri.map_err(|error| HttpProblem::malformed(error.to_string()))?;
@@ -202,7 +202,7 @@ pub fn list(state: &AppState, caller: &Caller, query: &str) -> Result<Markup, Ht
     })
 }
 
-fn token_choice(tenants: &[Tenant], chosen: &str) -> Markup {
+fn token_choice(tenants: &[Tenant], chosen: &str) -> Html {
     html! {
         select name="token" {
             option value="" { "all" }
@@ -214,7 +214,7 @@ fn token_choice(tenants: &[Tenant], chosen: &str) -> Markup {
     }
 }
 
-pub fn table(caption: &str, runs: &[RunSummary], caller: &Caller, now_ms: u64) -> Markup {
+pub fn table(caption: &str, runs: &[RunSummary], caller: &Caller, now_ms: u64) -> Html {
     let shows_token = runs.iter().any(|run| run.token.as_deref() != caller.tenant.token());
     html! {
         table .stacks.runs {
@@ -261,12 +261,12 @@ pub fn module_name(module: &str) -> Option<&str> {
 }
 
 /// Renders the name of a module, or the beginning of its digest.
-pub fn module(module: &str) -> Markup {
+pub fn module(module: &str) -> Html {
     module_name(module).map_or_else(|| short(module), |name| html! { (printable(name)) })
 }
 
 /// Renders the first digits of a stored module's digest, which tell the builds of a name apart.
-fn build(run: &RunSummary) -> Markup {
+fn build(run: &RunSummary) -> Html {
     let is_named =
         |module: &Digest| module_name(&run.module).is_some() && built_in(module).is_none();
     html! {
@@ -277,7 +277,7 @@ fn build(run: &RunSummary) -> Markup {
 }
 
 /// Renders how a run ended, and why it failed.
-pub fn outcome(run: &RunSummary) -> Markup {
+pub fn outcome(run: &RunSummary) -> Html {
     let Some(outcome) = run.ending() else { return html! { span .badge { (run.state.name()) } } };
     if !run.is_unsuccessful() {
         return html! { span .badge.good { (outcome) } };
@@ -297,7 +297,7 @@ pub fn outcome(run: &RunSummary) -> Markup {
 
 /// Links to the page of a run. The ids `.` and `..` get no link, because browsers resolve them as
 /// path segments even when they are escaped.
-fn link(run: &RunSummary, query: &str) -> Markup {
+fn link(run: &RunSummary, query: &str) -> Html {
     let id = run.id();
     let file_name = |name| html! { span .long title=(id) { (printable(name)) } };
     let name = run.file_name.as_deref().map_or_else(|| short(id), file_name);

@@ -13,7 +13,7 @@ use compute_layout::is_tree;
 use compute_tasks::runs::{ShownRun, TaskFile};
 use compute_tasks::service::SliceService;
 use compute_view::{ShownFile, TEXT_BYTES_MAX, brief, media_type, text, tree_files};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::list::{address, outcome};
 use super::scope::RunScope;
@@ -69,7 +69,7 @@ impl LoadedOutput {
     }
 
     /// Renders the link to all files of a tree.
-    pub fn archive_link(&self, root: &str) -> Markup {
+    pub fn archive_link(&self, root: &str) -> Html {
         html! {
             @match self.files.as_deref() {
                 None => {}
@@ -110,12 +110,12 @@ fn head(content: &ContentLocation, bytes: usize) -> Result<Vec<u8>, HttpProblem>
 }
 
 /// Renders the reason why an output cannot be shown.
-pub fn absence(problem: &HttpProblem) -> Markup {
+pub fn absence(problem: &HttpProblem) -> Html {
     html! { p .none { "No preview: " (problem.detail()) "." } }
 }
 
 /// Renders the beginning of the output for the start page, after the log of a failure.
-pub fn card(service: &SliceService, scope: &RunScope, id: &str) -> Result<Markup, HttpProblem> {
+pub fn card(service: &SliceService, scope: &RunScope, id: &str) -> Result<Html, HttpProblem> {
     let ShownRun { summary: run, log } = service.runs.show(&scope.tenant, id)?;
     Ok(html! {
         @if run.has_failed() {

@@ -7,7 +7,7 @@ use compute_interface::figures::{bytes, count, duration_us, long};
 use compute_interface::negotiate::{JSON, PROOF};
 use compute_proof::{Blob, SliceProof};
 use compute_sandbox::Outcome;
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::list::address;
 use super::scope::RunScope;
@@ -21,7 +21,7 @@ pub fn file_name(proof: &SliceProof) -> String {
 }
 
 /// Renders all fields of one proof, in the order of its canonical bytes.
-pub fn details(proof: &SliceProof, scope: &RunScope) -> Markup {
+pub fn details(proof: &SliceProof, scope: &RunScope) -> Html {
     let (job, observed) = (proof.job(), proof.observed());
     let json = serde_json::to_string_pretty(&proof.to_json()).unwrap_or_default();
     let json = json.lines().map(printable).collect::<Vec<_>>().join("\n");
@@ -92,19 +92,19 @@ pub fn details(proof: &SliceProof, scope: &RunScope) -> Markup {
     }
 }
 
-fn row(name: &str, value: &Markup) -> Markup {
+fn row(name: &str, value: &Html) -> Html {
     html! { tr { th scope="row" { (name) } td { (value) } } }
 }
 
-fn blob(blob: &Blob) -> Markup {
+fn blob(blob: &Blob) -> Html {
     html! { (count(blob.bytes)) " bytes, " (long(&blob.blake3.to_string())) }
 }
 
-fn arguments(args: &Digest) -> Markup {
+fn arguments(args: &Digest) -> Html {
     html! { @if *args == Digest::of(b"") { "none, " } (long(&args.to_string())) }
 }
 
-fn assets(proof: &SliceProof) -> Markup {
+fn assets(proof: &SliceProof) -> Html {
     let assets = &proof.job().assets;
     html! {
         @if assets.is_empty() {
@@ -120,7 +120,7 @@ fn assets(proof: &SliceProof) -> Markup {
 
 /// Renders the outcome. A guest's failure is a valid result, but it is marked for the guest's
 /// author.
-fn outcome(outcome: Outcome) -> Markup {
+fn outcome(outcome: Outcome) -> Html {
     let (code, failure) = outcome.code();
     html! {
         span .(if outcome == Outcome::Done { "good" } else { "bad" }) {

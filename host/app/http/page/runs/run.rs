@@ -16,7 +16,7 @@ use compute_tasks::queue::{TaskId, TaskPhase};
 use compute_tasks::runs::{RunState, RunSummary, ShownRun};
 use compute_tasks::service::SliceService;
 use compute_view::{JobView, ShownFile, script_of};
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use super::kept::kept_text;
 use super::list::{self, address};
@@ -30,7 +30,7 @@ use crate::http::AppState;
 const REFRESH_SECONDS: u32 = 2;
 
 /// Renders the page of the run or task whose id is `id`.
-pub fn page(state: &AppState, scope: &RunScope, id: &str) -> Result<Markup, HttpProblem> {
+pub fn page(state: &AppState, scope: &RunScope, id: &str) -> Result<Html, HttpProblem> {
     let shown = state.slices.runs.show(&scope.tenant, id)?;
     let run = &shown.summary;
     let is_live = matches!(run.state, RunState::Waiting | RunState::Running);
@@ -52,7 +52,7 @@ pub fn page(state: &AppState, scope: &RunScope, id: &str) -> Result<Markup, Http
 }
 
 /// Renders the part of the page that changes while a task runs.
-pub fn part(state: &AppState, scope: &RunScope, id: &str) -> Result<Markup, HttpProblem> {
+pub fn part(state: &AppState, scope: &RunScope, id: &str) -> Result<Html, HttpProblem> {
     content(state, scope, &state.slices.runs.show(&scope.tenant, id)?)
 }
 
@@ -62,7 +62,7 @@ fn task_action(scope: &RunScope, run: &RunSummary, action: &str) -> Option<Strin
     Some(format!("/v1/runs/{task}/{action}{}", scope.query()))
 }
 
-fn content(state: &AppState, scope: &RunScope, shown: &ShownRun) -> Result<Markup, HttpProblem> {
+fn content(state: &AppState, scope: &RunScope, shown: &ShownRun) -> Result<Html, HttpProblem> {
     let service = &state.slices;
     let tenant = &scope.tenant;
     let run = &shown.summary;
@@ -116,7 +116,7 @@ fn job(
     scope: &RunScope,
     ShownRun { summary: run, log }: &ShownRun,
     proof: Option<&SliceProof>,
-) -> Markup {
+) -> Html {
     let kept = |digest| kept_text(service, &scope.tenant, &digest);
     let args = proof.and_then(|proof| kept(proof.job().args));
     let script = proof.and_then(|proof| kept(script_of(proof, args.as_deref())?));
@@ -145,7 +145,7 @@ fn job(
 }
 
 /// Renders the way to a backtrace, which needs a rerun, and thus the input.
-fn backtrace_offer(service: &SliceService, scope: &RunScope, proof: &SliceProof) -> Markup {
+fn backtrace_offer(service: &SliceService, scope: &RunScope, proof: &SliceProof) -> Html {
     let job = proof.job();
     if !has_backtrace(proof.outcome()) {
         return html! {};
@@ -166,7 +166,7 @@ fn backtrace_offer(service: &SliceService, scope: &RunScope, proof: &SliceProof)
     }
 }
 
-fn facts(run: &RunSummary, service: &SliceService, scope: &RunScope) -> Markup {
+fn facts(run: &RunSummary, service: &SliceService, scope: &RunScope) -> Html {
     let cost = run.cost.zip(service.runner.market());
     let token = run.token.as_deref().unwrap_or(OWNER_LABEL);
     let fact = |name: &str, value: Option<String>| {
@@ -196,7 +196,7 @@ fn verification(
     scope: &RunScope,
     run: &RunSummary,
     proof: &SliceProof,
-) -> Markup {
+) -> Html {
     let id = proof.slice_id().as_str();
     html! {
         section aria-labelledby="verify-title" {
@@ -248,13 +248,13 @@ fn module_key(
     keys.find(|key| view.find(key).is_ok_and(|found| found == module)).map(|key| key.to_string())
 }
 
-fn pack_button(scope: &RunScope, id: &str, name: &str) -> Markup {
+fn pack_button(scope: &RunScope, id: &str, name: &str) -> Html {
     let path = address("/runs/", id) + "/pack" + &scope.query();
     html! { button type="button" data-pack=(path) data-name=(name) { "Save a pack" } }
 }
 
 /// Renders how far the task of a slice is.
-fn progress(service: &SliceService, tenant: &Tenant, id: &TaskId) -> Result<Markup, HttpProblem> {
+fn progress(service: &SliceService, tenant: &Tenant, id: &TaskId) -> Result<Html, HttpProblem> {
     let Some(status) = service.queue.status(tenant, id)? else { return Ok(html! {}) };
     Ok(match &status.phase {
         TaskPhase::Waiting { ahead, attempts } => html! {
@@ -272,7 +272,7 @@ fn progress(service: &SliceService, tenant: &Tenant, id: &TaskId) -> Result<Mark
 
 /// Renders the gas of a run. The bar is relative to the last run of the same module, because the
 /// gas limit says nothing about a run.
-pub fn gas(label: &str, granted: u64, usual: Option<u64>) -> Markup {
+pub fn gas(label: &str, granted: u64, usual: Option<u64>) -> Html {
     match usual {
         Some(usual) => html! { (bar(label, granted, usual.max(granted), count)) " last time" },
         None => html! { (count(granted)) },
@@ -297,7 +297,7 @@ pub fn usual_gas(
     Ok(None)
 }
 
-pub fn not_found() -> Markup {
+pub fn not_found() -> Html {
     let hint = html! { "The node may have removed its proof for newer ones. Run the slice again." };
     html! { (heading("No such run", "")) (empty("You have no run or task with this id", &hint)) }
 }

@@ -25,7 +25,7 @@ use compute_interface::response::{ContentLocation, ImmutableContent};
 use compute_proof::SliceProof;
 use compute_view::notebook::{Notebook, NotebookCell, NotebookSource};
 use compute_view::{printable, text, tree_files};
-use maud::{Markup, html};
+use maud::{Html, html};
 use serde::Deserialize;
 
 use super::list::address;
@@ -60,7 +60,7 @@ pub fn routes(frame: PageFrame) -> Router<AppState> {
 }
 
 /// Renders the sessions that the caller may see.
-pub fn list(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
+pub fn list(state: &AppState, caller: &Caller) -> Result<Html, HttpProblem> {
     let sessions = state.agents.sessions_for(caller)?;
     if sessions.is_empty() {
         let hint = html! {
@@ -82,7 +82,7 @@ pub fn list(state: &AppState, caller: &Caller) -> Result<Markup, HttpProblem> {
 }
 
 /// Renders the cell of a run; `None` if it is no step.
-pub fn step(state: &AppState, scope: &RunScope, proof: &SliceProof) -> Option<Markup> {
+pub fn step(state: &AppState, scope: &RunScope, proof: &SliceProof) -> Option<Html> {
     StepLinks::check_job(proof.job()).ok()?;
     let sessions = state.agents.sessions_for(&scope.caller).unwrap_or_default();
     let steps = sessions.iter().filter(|it| it.tenant == scope.tenant).flat_map(|session| {
@@ -99,7 +99,7 @@ pub fn step(state: &AppState, scope: &RunScope, proof: &SliceProof) -> Option<Ma
 }
 
 /// The journal of `mcp --on` is on the client's machine, and a refused call is in none.
-fn step_without_code(state: &AppState, scope: &RunScope, proof: &SliceProof) -> Option<Markup> {
+fn step_without_code(state: &AppState, scope: &RunScope, proof: &SliceProof) -> Option<Html> {
     let id = proof.slice_id().to_string();
     let run = scope.readable_run(&state.slices, &id).ok().filter(|_| proof.outcome().is_done())?;
     let ContentLocation::Memory(archive) = run.read(&state.slices, &scope.tenant).ok()? else {
@@ -205,7 +205,7 @@ impl ShownSession<'_> {
     }
 
     /// Renders the page of cells that has `step`.
-    fn notebook(&self, step: u64) -> Markup {
+    fn notebook(&self, step: u64) -> Html {
         let steps = match self.session.journal.steps() {
             Ok(0) => return empty("No steps yet", &html! { "Each call of the agent adds one." }),
             Ok(steps) => steps,
@@ -228,13 +228,13 @@ impl ShownSession<'_> {
         html! { (self.commands()) (pages) (self.cells(&(first..=last))) (pages) }
     }
 
-    fn cells(&self, shown: &RangeInclusive<u64>) -> Markup {
+    fn cells(&self, shown: &RangeInclusive<u64>) -> Html {
         let mut notebook = Notebook::default();
         let read = notebook.read(self, shown);
-        html! { @if let Err(error) = read { (damage(&error)) } (notebook.html) }
+        html! { @if let Err(error) = read { (damage(&error)) } (notebook.html()) }
     }
 
-    fn commands(&self) -> Markup {
+    fn commands(&self) -> Html {
         let ListedSession { id, directory, tenant, .. } = self.session;
         let path = directory.as_deref().map_or_else(|| id.clone(), shell_word);
         let commands = format!("node verify {path}\nnode proof page {path}");
@@ -258,7 +258,7 @@ impl ShownSession<'_> {
     }
 }
 
-fn damage(error: &anyhow::Error) -> Markup {
+fn damage(error: &anyhow::Error) -> Html {
     html! {
         p .panel.bad.outside {
             "The session is damaged: " (printable(&format!("{error:#}")))

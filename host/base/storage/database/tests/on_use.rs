@@ -80,7 +80,7 @@ fn a_stale_or_missing_page_lets_the_log_repair_the_index() {
     let (stale, mut expected) = (pages_of(&path), fill(&path, b"new"));
     assert!(stale.iter().any(|(key, _)| key[0] > 0), "there are several levels");
     for (number, (name, page)) in stale.iter().enumerate().rev().step_by(3) {
-        set_page(&path, name, Some(&page[..]).filter(|_| number % 2 == 0));
+        set_page(&path, name, (number % 2 == 0).then_some(&page[..]));
         let database = open_unread(&path);
         if number % 4 < 2 {
             // The damage is met by a change, which is in the log already.
