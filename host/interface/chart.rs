@@ -40,7 +40,8 @@ pub fn bar_chart(caption: &str, bars: &[ChartBar], table: &Html) -> Html {
             figcaption { (caption) }
             div .chart aria-hidden="true" {
                 @for layout in &LAYOUTS {
-                    div .(layout.class) { (Html::from_already_escaped(draw(bars, layout).unwrap_or_default())) }
+                    @let svg = draw(bars, layout).unwrap_or_default();
+                    div .(layout.class) { (Html::from_already_escaped(svg)) }
                 }
             }
             details { summary { "Show as a table" } (table) }
