@@ -25,7 +25,8 @@ const TRAPS = [
   [/float unrepresentable|trunc operation/i, 'trap_integer_overflow trap_invalid_conversion_to_integer'],
   [/invalid conversion/i, 'trap_invalid_conversion_to_integer'],
   [/unrepresentable|integer overflow/i, 'trap_integer_overflow'],
-  [/null function or function signature/i, 'trap_indirect_call_to_null trap_indirect_call_signature'],
+  // V8 can also say "function signature mismatch" of a null element.
+  [/function signature/i, 'trap_indirect_call_to_null trap_indirect_call_signature'],
   [/call.* null|null function/i, 'trap_indirect_call_to_null'],
   [/signature/i, 'trap_indirect_call_signature'],
   [/(table|element|call_indirect).*out of bounds|out of bounds.*(table|call_indirect)/i, 'trap_table_out_of_bounds'],
