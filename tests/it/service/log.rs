@@ -157,7 +157,7 @@ fn a_request_without_an_id_gets_one() {
 #[test]
 fn the_log_has_the_details_of_a_host_failure() {
     let node = TestNode::start();
-    node.post("/v1/modules", ECHO.as_bytes());
+    node.post("/v1/modules?name=echo", ECHO.as_bytes());
     let modules = node.here.path("node-data/state/modules");
     std::fs::remove_dir_all(&modules).unwrap();
     std::fs::write(&modules, b"").unwrap();
