@@ -136,6 +136,7 @@ def main() -> bool:
     mode.add_argument("--rebuild", action="store_true", help="build, and compare the modules' digests; writes nothing")
     mode.add_argument("--out", type=Path, metavar="DIR", help="write the modules to DIR, and leave `dist/` alone")
     mode.add_argument("--clippy", action="store_true", help="run clippy for the WASI target instead of building")
+    mode.add_argument("--test", action="store_true", help="only run clippy and the unit tests, natively")
     parser.add_argument("names", nargs="*", metavar="NAME", help="a workload (default: all)")
     arguments = parser.parse_args()
 
@@ -152,6 +153,8 @@ def main() -> bool:
         return rebuild(builder, names)
     if not (arguments.out or arguments.clippy):
         builder.test(names)
+    if arguments.test:
+        return True
     for name in names:
         file = f"{name}.wasm"
         if arguments.clippy:

@@ -61,7 +61,7 @@ def use_from_typescript(url: str, description: Path, packages: Path, folder: Pat
     tools = packages / ".bin"
     generate = [tools / "openapi-typescript", description, "-o", "api.d.ts"]
     subprocess.run(generate, cwd=folder, check=True, capture_output=True)
-    options = ["--strict", "--target", "es2022", "--module", "nodenext", "--skipLibCheck"]
+    options = ["--strict", "--target", "es2022", "--module", "nodenext", "--types", "node", "--skipLibCheck"]
     subprocess.run([packages / "typescript-7/bin/tsc", *options, "client.ts"], cwd=folder, check=True)
     subprocess.run(["node", "client.js", url], cwd=folder, check=True)
 
