@@ -71,7 +71,7 @@ async function main() {
 }
 
 // A reader such as `head` closes the pipe early, which changes no verdict.
-process.stdout.on('error', (error) => {
+process.stdout.on('error', (/** @type {NodeJS.ErrnoException} */ error) => {
   if (error.code === 'EPIPE') return;
   console.error(`error: cannot write the verdict: ${error.message}`);
   process.exit(2);
