@@ -27,6 +27,8 @@ fn a_batch_looks_at_each_file_only_a_few_times() {
 #[test]
 fn a_call_starts_no_thread_and_reads_no_name() {
     let here = Workplace::in_memory();
+    // On a busy machine, a short run can count as a long one, whose worker is replaced.
+    here.config("[sandbox]\nisolation = 'none'");
     let calls = Arc::new(AtomicUsize::new(0));
     let counted = calls.clone();
     let count = move |_: &_| _ = counted.fetch_add(1, Ordering::Relaxed);
