@@ -16,11 +16,12 @@ from .checking import JobProof
 from .errors import ComputeError, FalseResponse, MapFailed, NodeError
 from .inputs import LOG, InputFile, InputFilter, earlier_results, first_of, list_files
 from .job import Job, arguments, asset_list, hold_assets
+from .new_files import replace_file, result_mode
 from .order import CONVERTERS, Order, accept
 from .origins import claimed_place
 from .peer import Guest, Peer
 from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
-from .run import Result, fetch_proof, replace_file, run_slice
+from .run import Result, fetch_proof, run_slice
 from .sources import FileName, digest_of, refuse_url
 from .withdrawn import find_suspects
 
@@ -92,7 +93,7 @@ def run_files(
             if result is None:
                 item.unlink_named()
                 result = run_slice(own, guest, item.file, item.target, True, job)
-                with replace_file(item.proof) as proof:
+                with replace_file(item.proof, result_mode(item.file)) as proof:
                     proof.write(result.proof)
             else:
                 reused.add(item)

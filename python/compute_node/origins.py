@@ -8,8 +8,8 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from .inputs import printable
+from .new_files import SHARED, replace_file
 from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
-from .run import replace_file
 from .sources import digest_of
 
 # PATH_MAX of Linux.
@@ -32,7 +32,7 @@ def claimed_place(file: Path, output: Path, proof: Path) -> Iterator[None]:
             remedy = "choose another `out`, or remove it and its proof"
             raise FileExistsError(f"`{output}` is the result of {source}; {remedy}")
         # The record comes first, so that a killed call leaves no output without one.
-        with replace_file(record) as written:
+        with replace_file(record, SHARED) as written:
             written.write(own)
     try:
         yield

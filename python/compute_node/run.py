@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import os
-import secrets
 from base64 import b64decode
 from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import dataclass, field
 from decimal import Decimal
 from pathlib import Path
-from typing import IO, Callable
+from typing import Callable
 from urllib.parse import quote
 
 import httpx
@@ -19,6 +16,7 @@ from .checking import JobProof
 from .connection import Connection, error_of
 from .errors import FalseResponse, GuestFailed, NodeError, reading_response
 from .job import Job, RunBody, query
+from .new_files import replace_file, result_mode
 from .order import Order, accept
 from .peer import Guest, Peer
 from .proof import read_proof
@@ -105,6 +103,7 @@ def run_slice(
     order = Order.of(peer, Guest.named(guest), job)
     if root:
         order = order.having({"job.world.asset_names": ["/"]})
+    mode = result_mode(slice)
 
     def attempt() -> Result:
         with connection.open(
@@ -123,7 +122,7 @@ def run_slice(
             # The node leaves out the header if it would be long.
             proof = proof or fetch_proof(connection, headers["Slice-Id"])
             stated = Stated(proof, headers["Slice-Outcome"], headers.get("Slice-Cost"))
-            return receive_result(peer, order.having(body.sent()), stated, response, out)
+            return receive_result(peer, order.having(body.sent()), stated, response, out, mode)
 
     with connection.order() as key:
         result = connection.repeat(attempt)
@@ -142,7 +141,12 @@ class Stated:
 
 
 def receive_result(
-    peer: Peer, order: Order | None, stated: Stated, response: httpx.Response, out: FileName | None
+    peer: Peer,
+    order: Order | None,
+    stated: Stated,
+    response: httpx.Response,
+    out: FileName | None,
+    mode: int,
 ) -> Result:
     """Receives and checks the output of a run or a task."""
     with reading_response():
@@ -152,6 +156,7 @@ def receive_result(
     path, content = receive(
         response,
         out if proof.outcome == "done" else None,
+        mode,
         proof.fields["output"]["bytes"],
         lambda output: accept(peer, proof, [order] if order else None, output, cost=stated.cost),
     )
@@ -161,14 +166,18 @@ def receive_result(
 
 
 def receive(
-    response: httpx.Response, out: FileName | None, length: int, check: Callable[[Source], None]
+    response: httpx.Response,
+    out: FileName | None,
+    mode: int,
+    length: int,
+    check: Callable[[Source], None],
 ) -> tuple[Path | None, bytes]:
     """Returns an output that passes `check`, or writes it to a file if one is given."""
     if out is None:
         content = b"".join(read_output(response, length))
         check(content)
         return None, content
-    with replace_file(out) as file:
+    with replace_file(out, mode) as file:
         file.writelines(read_output(response, length))
         file.flush()
         check(file.name)
@@ -192,16 +201,3 @@ def fetch_proof(connection: Connection, slice_id: str) -> bytes:
     """Returns the stored proof of a slice, in binary format."""
     path = f"/v1/proofs/{quote(slice_id, safe='')}"
     return connection.read("GET", path, headers={"Accept": PROOF})
-
-
-@contextmanager
-def replace_file(name: FileName) -> Iterator[IO[bytes]]:
-    """Opens a temporary file, which gets its name once its content is complete."""
-    temporary = Path(name).with_name(f".compute_node-{secrets.token_hex(8)}")
-    try:
-        with open(temporary, "xb") as file:
-            yield file
-        os.replace(temporary, name)
-    except BaseException:
-        temporary.unlink(missing_ok=True)
-        raise

@@ -16,6 +16,7 @@ from typing import Any
 
 from .errors import ComputeError
 from .job import Job
+from .new_files import create_file, result_mode
 from .peer import Peer
 from .proof import claim_digest, digest, read_proof
 from .run import Result, run_slice
@@ -78,6 +79,8 @@ class Session:
             for path, file in files.items()
             if isinstance(file, (str, os.PathLike))
         }
+        # Any file can have the content of any other.
+        self._mode = result_mode(*files.values())
         self._peer = peer
         self._runtime = runtime
         self._job: Job = {**job, "args": runtime["args"], "output": "tree"}
@@ -192,7 +195,8 @@ class Session:
             target = Path(directory, path)
             (target if path.endswith("/") else target.parent).mkdir(parents=True, exist_ok=True)
             if not path.endswith("/"):
-                target.write_bytes(data)
+                with create_file(target, self._mode) as file:
+                    file.write(data)
             content, modified = self._modified.get(path, (None, 0))
             if content == data:
                 os.utime(target, ns=(modified * 1_000_000,) * 2)

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import io
 import os
 import shutil
 from collections.abc import Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from .new_files import SHARED, replace_file
 from .sources import FileName, refuse_url
 
 
@@ -26,6 +27,7 @@ class SplitResult:
     """Reasons why the result may differ from that of one run."""
     notes: Sequence[str] = field(default=(), compare=False)
     """Checks that the job has not had, such as a run on a sample."""
+    _mode: int = field(default=SHARED, repr=False, compare=False)
 
     @property
     def output(self) -> bytes:
@@ -48,11 +50,11 @@ class SplitResult:
         Path(path).parent.mkdir(parents=True, exist_ok=True)
         files = {".output": self._output, ".parts": self._part_outputs, ".proof": self.proof}
         for suffix, content in files.items():
-            if isinstance(content, Path):
-                with suppress(shutil.SameFileError):
-                    shutil.copyfile(content, os.fspath(path) + suffix)
-            elif content is not None:
-                Path(os.fspath(path) + suffix).write_bytes(content)
+            if content is None:
+                continue
+            source = content.open("rb") if isinstance(content, Path) else io.BytesIO(content)
+            with source, replace_file(os.fspath(path) + suffix, self._mode) as file:
+                shutil.copyfileobj(source, file)
 
 
 def content_of(held: bytes | Path) -> bytes:

@@ -10,7 +10,7 @@ from base64 import b64decode
 from collections.abc import Sequence
 from contextlib import ExitStack
 from copy import copy
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -18,6 +18,7 @@ from typing import Any
 from .cut import RecordRule
 from .errors import FalseResponse, reading_response
 from .job import Job, RunBody, number, query
+from .new_files import SHARED, create_file, result_mode
 from .order import Order, accept
 from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
@@ -51,6 +52,7 @@ class SplitRequest:
         name = data if isinstance(data, (str, os.PathLike)) else getattr(data, "name", "")
         suffix = Path(str(name).lower().removesuffix(".gz")).suffix
         self.steps = steps
+        self.mode = result_mode(data)
         self.records = steps.records
         self.record_lines = steps.record_lines
         if not self.records and self.record_lines is None:
@@ -98,7 +100,8 @@ class SplitRequest:
         cost = response.headers.get("Slice-Cost")
         accept(peer, proof, self.orders(proof), output, source=self.source, cost=cost)
         said = warn(found.get("warnings", ())), tuple(found.get("notes", ()))
-        return SplitResult(len(proof.parts), gas_of(proof), output, part_outputs, signed, *said)
+        counts = len(proof.parts), gas_of(proof)
+        return SplitResult(*counts, output, part_outputs, signed, *said, self.mode)
 
     def submit(self, peer: Peer) -> SplitTask:
         status = peer.connection.read(
@@ -122,6 +125,7 @@ class SplitTask(PartsTask):
     def __init__(self, peer: Peer, id: str, request: SplitRequest | None = None) -> None:
         super().__init__(peer, "splits", id)
         self._request = request
+        self._mode = request.mode if request else SHARED
 
     def wait(self, *, out: FileName | None = None) -> SplitResult:
         """Waits for the end of the job. A job without a result raises `NodeError`.
@@ -137,12 +141,10 @@ class SplitTask(PartsTask):
         name = os.fspath(out)
         with TemporaryDirectory(prefix=".compute_node-", dir=Path(out).parent) as directory:
             result = self._receive(status, Path(directory))
-            Path(directory, "proof").write_bytes(result.proof)
+            with create_file(Path(directory, "proof"), self._mode) as proof:
+                proof.write(result.proof)
             files = {it.name: it.replace(f"{name}.{it.name}") for it in Path(directory).iterdir()}
-        output = files["output"]
-        parts = files.get("parts")
-        said = result.warnings, result.notes
-        return SplitResult(result.parts, result.gas, output, parts, result.proof, *said)
+        return replace(result, _output=files["output"], _part_outputs=files.get("parts"))
 
     def retry(self, *, gas: int | None = None, timeout: float | None = None) -> SplitTask:
         """Submits a failed job once more, also with other limits, and returns the new one."""
@@ -167,7 +169,8 @@ class SplitTask(PartsTask):
         output = self._fetch(f"/v1/runs/{self.id}/output", length, directory)
         accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
         said = warn(status.get("warnings", ())), tuple(status.get("notes", ()))
-        return SplitResult(len(proof.parts), gas_of(proof), output, parts, signed, *said)
+        counts = len(proof.parts), gas_of(proof)
+        return SplitResult(*counts, output, parts, signed, *said, self._mode)
 
     def _fetch(self, route: str, length: int, directory: Path | None) -> bytes | Path:
         """Downloads a file, into `directory` if one is given. The caller checks it."""
@@ -175,7 +178,7 @@ class SplitTask(PartsTask):
 
         def attempt() -> bytes | Path:
             with self._connection.open("GET", route) as response:
-                path, content = receive(response, out, length, lambda _: None)
+                path, content = receive(response, out, self._mode, length, lambda _: None)
                 return path or content
 
         return self._connection.repeat(attempt)

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from .errors import GuestFailed, NodeError, reading_response
+from .new_files import SHARED
 from .order import Order
 from .peer import Peer
 from .run import Result, Stated, fetch_proof, receive_result
@@ -54,11 +55,12 @@ class Run:
 class Task:
     """A task of a node. `Node.task` returns it by its id."""
 
-    def __init__(self, peer: Peer, id: str, order: Order | None = None) -> None:
+    def __init__(self, peer: Peer, id: str, order: Order | None = None, mode: int = SHARED) -> None:
         self.id = quote(id, safe="")
         self._peer = peer
         self._connection = peer.connection
         self._order = order
+        self._mode = mode
 
     def __repr__(self) -> str:
         return f"Task({self.id!r})"
@@ -74,7 +76,8 @@ class Task:
     def retry(self, *, gas: int | None = None, timeout: float | None = None) -> Task:
         """Submits a failed task once more, also with other limits, and returns the new one."""
         order = None if self._order is None else retried(self._peer, self._order, gas)
-        return Task(self._peer, resubmit(self._peer, f"/v1/slices/{self.id}", gas, timeout), order)
+        new = resubmit(self._peer, f"/v1/slices/{self.id}", gas, timeout)
+        return Task(self._peer, new, order, self._mode)
 
     def events(self) -> Iterator[dict[str, Any]]:
         """Yields the status at each change, up to the end of the task."""
@@ -122,7 +125,7 @@ class Task:
 
         def attempt() -> Result:
             with self._connection.open("GET", f"/v1/runs/{self.id}/output") as response:
-                return receive_result(self._peer, self._order, stated, response, out)
+                return receive_result(self._peer, self._order, stated, response, out, self._mode)
 
         return replace(self._connection.repeat(attempt), _slice_id=self.id, cost=None)
 

@@ -11,10 +11,11 @@ from typing import cast
 
 from .errors import reading_response
 from .job import Job, Policy, given, parameters
+from .new_files import SHARED, replace_file, result_mode
 from .order import Order, accept
 from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
-from .run import receive, replace_file
+from .run import receive
 from .sources import FileName, Source, Upload, refuse_url, rereadable
 from .video_proof import VideoProof
 
@@ -43,6 +44,7 @@ class VideoOrder:
     split: Order
     """The first job. Its signed output is the plan of the others."""
     source: Source
+    mode: int
 
     def jobs(self, peer: Peer, proof: VideoProof) -> list[Order]:
         planned = [
@@ -61,7 +63,7 @@ def convert(peer: Peer, source: Source, to: str, policy: Policy | None = None) -
         status = peer.connection.read(
             "POST", "/v1/videos", params=params, body=upload.open, can_repeat=False
         )
-        order = VideoOrder(split.having({"job.input": upload.digest()}), kept)
+        order = VideoOrder(split.having({"job.input": upload.digest()}), kept, result_mode(source))
         video = Video(peer, json.loads(status)["video"], order)
         weakref.finalize(order, copies.pop_all().close)
         return video
@@ -93,17 +95,18 @@ class Video(PartsTask):
         order = self._order
         orders = order.jobs(self._peer, proof) if order else None
         source = unchanged(order.source, order.split.fields["job.input"]) if order else None
+        mode = order.mode if order else SHARED
 
         def check(output: Source) -> None:
             accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
 
         def attempt() -> NewVideo:
             with self._connection.open("GET", f"/v1/runs/{self.id}/output") as response:
-                path, content = receive(response, out, proof.output_bytes, check)
+                path, content = receive(response, out, mode, proof.output_bytes, check)
                 return NewVideo(proof.frames, status.get("notes", []), path, signed, content)
 
         video = self._connection.repeat(attempt)
         if video.path is not None:
-            with replace_file(f"{video.path}.proof") as file:
+            with replace_file(f"{video.path}.proof", mode) as file:
                 file.write(signed)
         return video

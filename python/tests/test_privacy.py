@@ -1,0 +1,74 @@
+"""A result on disk has no reader that its input lacks."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from support import PROGRAM, ROOT, NodeTest
+
+from compute_node.distributed import map_files
+from compute_node.sessions import Session
+
+TEXT = ROOT / "rustfmt.toml"
+
+
+class PrivacyTest(NodeTest):
+    def assert_modes(self, write: Callable[[Path, Path], None], content: Path = TEXT) -> None:
+        """`write` gets an input, and a directory for its results."""
+        self.addCleanup(os.umask, os.umask(0o022))
+        for mode in 0o600, 0o640, 0o604, 0o644:
+            top = self.here / f"{mode:o}"
+            (top / "out").mkdir(parents=True)
+            file = Path(shutil.copy(content, top))
+            file.chmod(mode)
+            write(file, top / "out")
+            results = [it for it in (top / "out").rglob("[!.]*") if it.is_file()]
+            self.assertEqual({it.stat().st_mode & 0o777 for it in results}, {mode}, results)
+
+    def test_map(self) -> None:
+        self.assert_modes(lambda file, out: self.node.map("echo", [file], out=out))
+
+    def test_map_files(self) -> None:
+        def write(file: Path, out: Path) -> None:
+            with ThreadPoolExecutor(1) as pool:
+                options = {"data_dir": self.server.data, "program": PROGRAM, "progress": False}
+                map_files(pool, "echo", file, out=out, **options)
+
+        self.assert_modes(write)
+
+    def test_runs_and_tasks(self) -> None:
+        def write(file: Path, out: Path) -> None:
+            self.node.run("echo", file, out=out / "named")
+            with file.open("rb") as opened:
+                self.node.run("echo", opened, out=out / "opened")
+            self.node.submit("echo", file).wait(out=out / "task")
+            failed = self.node.submit("echo", file, gas=1)
+            failed.wait(fail=False)
+            failed.retry(gas=10**8).wait(out=out / "retried")
+
+        self.assert_modes(write)
+
+    def test_split_jobs(self) -> None:
+        def write(file: Path, out: Path) -> None:
+            options = {"records": "lines", "reduce": "echo"}
+            self.node.split("echo", file, 999, **options).save(out / "saved")
+            queued = self.node.submit_split("echo", file, 999, **options).wait(out=out / "queued")
+            queued.save(out / "copied")
+
+        self.assert_modes(write)
+
+    def test_videos(self) -> None:
+        def write(file: Path, out: Path) -> None:
+            self.node.convert_video(file, "jpg 32").wait(out=out / "still.jpg")
+
+        self.assert_modes(write, ROOT / "examples/videos/lake.mp4")
+
+    def test_sessions(self) -> None:
+        def write(file: Path, out: Path) -> None:
+            Session(self.node._peer, {"args": []}, {"a": file, "b": b""}, {}).save(out / "saved")
+
+        self.assert_modes(write)
