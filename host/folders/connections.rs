@@ -1,115 +1,81 @@
-//! Connections that would pair two versions of a database. SQLite looks for a journal by its name
-//! at each query, unless the connection has its `-wal` file open. So an *idle* connection, which
-//! lacks that file, would apply a new journal to its former database.
+//! A database is replaced only while no program has it open. SQLite looks for a journal by its
+//! name, so a connection to the former database would pair that with the journal of the new one.
+//!
+//! A connection need not have a lock, but Linux refuses a write lease while any user has the file
+//! open. The lease also stops each program that opens the file, until it is released.
 
-use std::ffi::OsStr;
-use std::fs::{self, DirEntry, File, OpenOptions};
-use std::io;
+use std::fs::{File, OpenOptions};
+use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd as _;
-use std::os::unix::ffi::OsStrExt as _;
-use std::os::unix::fs::MetadataExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use compute_base::private_file;
 
-use crate::copies::KEPT;
-use crate::databases::{DATABASE, WRITE_AHEAD_LOG, files_of, is_in_use};
-use crate::file_tree::PinnedDirectory;
+use crate::databases::is_locked;
 use crate::stamp::RETRY_PAUSES;
 
 /// The `libc` crate lacks this command of `fcntl`.
 const F_SETSIG: libc::c_int = 10;
 
-/// Fails while a program has an idle connection to the database `path` in a peer's directory, or to
-/// a former version of it. `pinned` leads to the present one.
-pub fn check_not_idle(peer: &PinnedDirectory, path: &Path, pinned: &Path) -> io::Result<()> {
-    let peer = fs::read_link(format!("/proc/self/fd/{}", peer.0.as_raw_fd()))?;
-    let files = files_of(path);
-    let [database, log] =
-        [DATABASE, WRITE_AHEAD_LOG].map(|slot| SoughtFile::new(&peer, &files[slot]));
-    let has_idle_connection = |process: DirEntry| {
-        let open = open_files(&process.path());
-        database.count_in(&open) > log.count_in(&open)
-    };
-    let mut pauses = RETRY_PAUSES.into_iter();
-    while is_open_without_lock(pinned) || processes().any(has_idle_connection) {
-        let reason = "a program has opened the database, and would mix two versions; it follows \
-            when that program closes it";
-        std::thread::sleep(pauses.next().ok_or_else(|| io::Error::other(reason))?);
-    }
-    Ok(())
+pub const IS_OPEN: &str = "a program has opened the database, and would mix two versions; it \
+    follows when that program closes it";
+const IS_FOREIGN: &str = "the database belongs to another user, so the node cannot tell whether a \
+    program has opened it; give it to the node's user, or move it away";
+
+/// A database that no program has open. Do not open it while this exists.
+pub struct ClosedDatabase {
+    pub file: File,
+    /// False on a file system without leases, where only SQLite's locks show a program.
+    pub is_leased: bool,
 }
 
-/// A file of the inbox, with its former versions.
-struct SoughtFile<'a> {
-    present: PathBuf,
-    /// The peer's directory of kept files, and the file's path in each directory there.
-    kept: PathBuf,
-    path: &'a Path,
-}
-
-struct OpenFile {
-    descriptor: PathBuf,
-    /// The path that the file has, or had when it was removed.
-    path: PathBuf,
-}
-
-impl<'a> SoughtFile<'a> {
-    fn new(peer: &Path, path: &'a Path) -> Self {
-        let kept = peer.with_file_name(KEPT).join(peer.file_name().unwrap_or_default());
-        Self { present: peer.join(path), kept, path }
+impl ClosedDatabase {
+    /// Fails while a program has the database open. Returns `None` if it is no regular file.
+    pub fn hold(path: &Path) -> io::Result<Option<Self>> {
+        if !path.symlink_metadata().is_ok_and(|found| found.is_file()) {
+            return Ok(None);
+        }
+        let mut pauses = RETRY_PAUSES.into_iter();
+        loop {
+            let file = private_file::open(path, OpenOptions::new().read(true))?;
+            match lease(&file) {
+                Ok(()) => return Ok(Some(Self { file, is_leased: true })),
+                Err(_) if !has_leases(path) && !is_locked(&file) => {
+                    return Ok(Some(Self { file, is_leased: false }));
+                }
+                Err(error) if error.kind() == ErrorKind::PermissionDenied && !is_locked(&file) => {
+                    return Err(io::Error::other(IS_FOREIGN));
+                }
+                Err(_) => drop(file),
+            }
+            std::thread::sleep(pauses.next().ok_or_else(|| io::Error::other(IS_OPEN))?);
+        }
     }
 
-    fn count_in(&self, open: &[OpenFile]) -> usize {
-        let inode = |path: &Path| path.metadata().ok().map(|it| (it.dev(), it.ino()));
-        let is_sought = |OpenFile { descriptor, path }: &&OpenFile| {
-            *path == self.present
-                || (path.starts_with(&self.kept) && path.ends_with(self.path))
-                // A container or a bind mount gives the file another path.
-                || (path.file_name() == self.path.file_name()
-                    && inode(descriptor).is_some_and(|found| Some(found) == inode(&self.present)))
-        };
-        open.iter().filter(is_sought).count()
+    /// Returns whether a program has begun to open the database meanwhile.
+    pub fn is_wanted(&self) -> bool {
+        if !self.is_leased {
+            return is_locked(&self.file);
+        }
+        // SAFETY: the descriptor is open, and the command takes no argument.
+        unsafe { libc::fcntl(self.file.as_raw_fd(), libc::F_GETLEASE) != libc::F_WRLCK }
     }
 }
 
-fn processes() -> impl Iterator<Item = DirEntry> {
-    entries(Path::new("/proc"))
-        .filter(|it| it.file_name().as_bytes().iter().all(u8::is_ascii_digit))
+/// A network file system may refuse each lease, with the error that means an open file.
+fn has_leases(database: &Path) -> bool {
+    let unused = tempfile::tempfile_in(database.parent().unwrap_or(database));
+    // Without a trial, the refusal counts.
+    unused.map_or(true, |unused| lease(&unused).is_ok())
 }
 
-/// The list is empty for a process of another user.
-fn open_files(process: &Path) -> Vec<OpenFile> {
-    let open_file = |descriptor: PathBuf| {
-        let link = fs::read_link(&descriptor).ok()?;
-        let link = link.as_os_str().as_bytes();
-        let path = OsStr::from_bytes(link.strip_suffix(b" (deleted)").unwrap_or(link)).into();
-        Some(OpenFile { descriptor, path })
-    };
-    entries(&process.join("fd")).filter_map(|entry| open_file(entry.path())).collect()
-}
-
-fn entries(directory: &Path) -> impl Iterator<Item = DirEntry> + use<> {
-    fs::read_dir(directory).into_iter().flatten().flatten()
-}
-
-/// This test also sees the programs of other users, unless any connection has a lock.
-fn is_open_without_lock(database: &Path) -> bool {
-    let open = || private_file::open(database, OpenOptions::new().read(true));
-    !is_in_use(database)
-        && open().is_ok_and(|file| is_lease_refused(&file))
-        // A network file system may refuse each lease.
-        && tempfile::tempfile_in(database.parent().unwrap_or(database))
-            .is_ok_and(|unused| !is_lease_refused(&unused))
-}
-
-/// Linux refuses a write lease while any user has the file open. A lease ends with its `file`.
-fn is_lease_refused(file: &File) -> bool {
+/// Takes a write lease, which ends with its `file`.
+fn lease(file: &File) -> io::Result<()> {
     // SAFETY: the descriptor is open, and both commands take a number. A program that opens the
     // file meanwhile causes a signal, and the default one would end this process.
     let status = unsafe {
         libc::fcntl(file.as_raw_fd(), F_SETSIG, libc::SIGURG);
         libc::fcntl(file.as_raw_fd(), libc::F_SETLEASE, libc::F_WRLCK)
     };
-    status != 0 && io::Error::last_os_error().kind() == io::ErrorKind::WouldBlock
+    if status == 0 { Ok(()) } else { Err(io::Error::last_os_error()) }
 }

@@ -61,6 +61,10 @@ impl InboxCopies {
         self.found = FoundFiles::default();
     }
 
+    pub(crate) fn close_file(&mut self) {
+        self.found.last = None;
+    }
+
     /// Returns whether a file is at its place with its length and its time.
     pub(crate) fn looks_unchanged(&self, file: &CopiedFile) -> bool {
         self.metadata_of(&file.path).is_some_and(|found| {

@@ -8,11 +8,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
 use compute_base::private_file;
-use rustix::fs::{FlockOperation, fcntl_lock};
-use rustix::io::Errno;
 use rustix::process::{Flock, FlockType, fcntl_getlk};
-
-use crate::stamp::RETRY_PAUSES;
 
 /// The beginning of a database.
 pub const SQLITE: &[u8; 16] = b"SQLite format 3\0";
@@ -21,25 +17,12 @@ pub const SQLITE: &[u8; 16] = b"SQLite format 3\0";
 const SUFFIXES: [&str; SLOTS] = ["", "-wal", "-journal", "-shm"];
 pub const SLOTS: usize = 4;
 pub const DATABASE: usize = 0;
-pub(crate) const WRITE_AHEAD_LOG: usize = 1;
 /// The first program that opens the database builds this file again, so it has no data.
 pub const SHARED_INDEX: usize = 3;
 
-/// The byte of the header that is 2 in WAL mode.
-const READ_VERSION: usize = 19;
-
 pub fn is_database(path: &Path) -> bool {
-    head_of(path) == Some(*SQLITE)
-}
-
-pub(crate) fn is_in_wal_mode(database: &Path) -> bool {
-    head_of::<{ READ_VERSION + 1 }>(database)
-        .is_some_and(|head| head.starts_with(SQLITE) && head[READ_VERSION] == 2)
-}
-
-fn head_of<const BYTES: usize>(path: &Path) -> Option<[u8; BYTES]> {
-    let mut head = [0; BYTES];
-    open(path).and_then(|mut file| file.read_exact(&mut head)).ok().map(|()| head)
+    let mut head = [0; SQLITE.len()];
+    open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok() && head == *SQLITE
 }
 
 /// Returns the path of each slot.
@@ -59,35 +42,11 @@ pub fn database_of(path: &Path) -> Option<(&Path, usize)> {
 /// Returns whether another process has a lock on a database. In WAL mode, each program has one from
 /// its first query until it closes the database.
 pub fn is_in_use(database: &Path) -> bool {
-    let wanted = Flock::from(FlockType::WriteLock);
-    open(database).is_ok_and(|file| matches!(fcntl_getlk(file, &wanted), Ok(Some(_))))
+    open(database).is_ok_and(|file| is_locked(&file))
 }
 
-/// A POSIX lock, which SQLite respects. It ends when this process closes the database by any
-/// descriptor, so do not read the database meanwhile.
-pub(crate) struct DatabaseLock(pub File);
-
-impl DatabaseLock {
-    /// Keeps all programs out, or returns `None` if one uses the database.
-    pub fn exclusive(database: &Path) -> Option<Self> {
-        let file = private_file::open(database, OpenOptions::new().read(true).write(true)).ok()?;
-        fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| Self(file))
-    }
-
-    /// Keeps out the programs that would remove a journal by its name: at the end of a transaction,
-    /// or when they close the database. Returns `None` if the file cannot have a lock.
-    pub fn shared(database: &Path) -> io::Result<Option<Self>> {
-        let Ok(file) = open(database) else { return Ok(None) };
-        let mut pauses = RETRY_PAUSES.into_iter();
-        loop {
-            match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
-                Err(Errno::AGAIN | Errno::ACCESS) => {}
-                locked => return Ok(locked.ok().map(|()| Self(file))),
-            }
-            let reason = "a program has locked the database; it follows when the transaction ends";
-            std::thread::sleep(pauses.next().ok_or_else(|| io::Error::other(reason))?);
-        }
-    }
+pub(crate) fn is_locked(database: &File) -> bool {
+    matches!(fcntl_getlk(database, &Flock::from(FlockType::WriteLock)), Ok(Some(_)))
 }
 
 fn open(path: &Path) -> io::Result<File> {

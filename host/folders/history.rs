@@ -269,6 +269,13 @@ impl FolderHistory {
         }
     }
 
+    /// Closes the file of the inbox from which pruned content was last read.
+    pub(crate) fn close_file(&mut self) {
+        if let Some(inbox) = &mut self.inbox {
+            inbox.close_file();
+        }
+    }
+
     fn index_and_inbox(&mut self) -> Option<(&MergedFiles, &mut InboxCopies)> {
         self.inbox.as_ref()?;
         self.build_index();

@@ -2,6 +2,7 @@
 //! and nothing is destroyed that the history cannot restore.
 
 mod kept;
+mod unit_move;
 mod databases;
 
 use std::collections::{BTreeSet, HashMap, HashSet};

@@ -1,10 +1,12 @@
 //! The merge of an SQLite database and its companions as one unit.
 //!
 //! 1. The entries of a unit are collected, and completed from the history.
-//! 2. If the database is as its sender has it, and no program uses it, only its journals change.
-//! 3. Otherwise all its files move to the kept ones. The database leaves first and returns last, so
-//!    no kill pairs files of two versions.
-//! 4. The displaced files are examined. They stay together if one is edited or in use.
+//! 2. The unit waits while a program has the database open.
+//! 3. If the database is as its sender has it, only its journals change.
+//! 4. Otherwise all its files move to the kept ones. The database leaves first and returns last,
+//!    and an empty directory has its name meanwhile. So neither a kill nor a program that opens it
+//!    pairs files of two versions.
+//! 5. The displaced files are examined. They stay together if one is edited.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -13,21 +15,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 
+use super::unit_move::{is_file_or_link, move_unit, reserve_name};
 use super::{EntryPlace, FolderMerge, KeptFile, StagedChange, Stages, split};
-use crate::connections::check_not_idle;
-use crate::databases::{
-    DATABASE, DatabaseLock, SHARED_INDEX, SLOTS, database_of, files_of, is_database, is_in_use,
-    is_in_wal_mode,
-};
+use crate::connections::ClosedDatabase;
+use crate::databases::{DATABASE, SHARED_INDEX, SLOTS, database_of, files_of, is_database};
 use crate::digest::Digest;
 use crate::digest_at;
 use crate::error::{ExtractError, ExtractResult};
-use crate::file_tree::{PinnedDirectory, rename_new};
+use crate::file_tree::rename_new;
 use crate::history::{DatabaseVersion, IncrementEntry};
 use crate::manifest::{EntryChange, FolderEntry, FolderItem};
 use crate::rules::check_replaceable;
 use crate::stamp::WriteStamp;
-use crate::storage::if_exists;
 
 const UNPAIRED: &str = "a database appears only with its journal of the same moment, and one of \
     them is not here; send the folder again";
@@ -107,9 +106,10 @@ impl FolderMerge<'_> {
         let mut candidates = companion.into_iter().chain([(path, DATABASE)]);
         let certain = candidates.find(|(database, _)| self.has_database(listed, database));
         // A killed merge may have left no database, and SQLite then creates an empty one.
+        let has_data = |found: fs::Metadata| found.is_file() && found.len() > 0;
         let possible = companion.filter(|(database, _)| {
             !listed.by_path.contains_key(database)
-                && !self.found_at(database).metadata().is_ok_and(|found| found.len() > 0)
+                && !self.found_at(database).metadata().is_ok_and(has_data)
         });
         let Some((database, slot)) = certain.or(possible) else { return false };
         let unit = listed.units.entry(database).or_default();
@@ -181,6 +181,10 @@ impl FolderMerge<'_> {
         let Some(listed) = version.slots[DATABASE].as_ref().filter(|_| !version.is_doubtful) else {
             return Err(self.note_unpaired(None));
         };
+        // A database can wait for days, so no retry may copy it in vain.
+        if let Ok(directory) = self.above.open(split(&self.name.join(database)).0) {
+            self.hold(&directory.join(split(database).1))?;
+        }
         let unit = StagedUnit {
             path: self.name.join(database),
             new: files_of(&self.stage_for(database, stages)?.join(index.to_string())),
@@ -242,24 +246,12 @@ impl FolderMerge<'_> {
             self.stage_slot(unit, DATABASE)?;
             rustix::fs::syncfs(&self.staging.0).map_err(io::Error::from)?;
         }
-        self.check_connections(unit, &old)?;
-        let has_companion = |slot: usize| unit.item(slot).is_some() || is_file_or_link(&old[slot]);
-        if (DATABASE + 1..SLOTS).any(has_companion) {
-            return self.replace_all(unit, &old);
-        }
-        let Some(entry) = unit.entry(DATABASE) else { return Ok(()) };
-        self.place(entry, EntryPlace::Folder, &unit.new[DATABASE])
+        self.replace_all(unit, &old)
     }
 
-    /// Fails while an idle connection could meet a journal of another version. In WAL mode, the
-    /// next program that reads a database creates one.
-    fn check_connections(&mut self, unit: &StagedUnit, old: &[PathBuf; SLOTS]) -> io::Result<()> {
-        let has_journal = (DATABASE + 1..SHARED_INDEX).any(|slot| unit.item(slot).is_some());
-        if has_journal || is_in_wal_mode(&old[DATABASE]) || is_in_wal_mode(&unit.new[DATABASE]) {
-            self.history.forget_files();
-            check_not_idle(self.above, &unit.path, &old[DATABASE])?;
-        }
-        Ok(())
+    fn hold(&mut self, database: &Path) -> io::Result<Option<ClosedDatabase>> {
+        self.history.close_file();
+        ClosedDatabase::hold(database)
     }
 
     /// Returns false, and changes nothing, unless the database can stay.
@@ -272,17 +264,13 @@ impl FolderMerge<'_> {
         let has_directory = unit.entries().any(FolderEntry::is_directory)
             || old.iter().any(|old| old.symlink_metadata().is_ok_and(|found| found.is_dir()));
         if has_directory
-            || is_in_use(&old[DATABASE])
             || digest_at(&old[DATABASE]) != unit.item(DATABASE).and_then(FolderItem::digest)
         {
             return Ok(false);
         }
-        // A database in WAL mode has waited for the connections to its former versions.
-        if !is_in_wal_mode(&old[DATABASE]) {
-            self.check_connections(unit, old)?;
-        }
-        let Some(lock) = DatabaseLock::exclusive(&old[DATABASE]) else { return Ok(false) };
-        if Some(WriteStamp::of(&lock.0.metadata()?)) != stamp {
+        // A program that opens the database meanwhile waits for the lease, and finds a whole unit.
+        let Some(held) = self.hold(&old[DATABASE])? else { return Ok(false) };
+        if !held.is_leased || Some(WriteStamp::of(&held.file.metadata()?)) != stamp {
             return Ok(false);
         }
         let slots = DATABASE + 1..SLOTS;
@@ -312,21 +300,19 @@ impl FolderMerge<'_> {
         if !old.iter().any(|old| is_file_or_link(old)) {
             return self.insert_unit(unit, old);
         }
-        let lock = DatabaseLock::shared(&old[DATABASE])?;
+        let held = self.hold(&old[DATABASE])?;
         let directory = self.kept_directory(&files_of(&unit.path))?;
         let kept = self.kept.clone();
-        move_unit(old, &directory, &unit.path)?;
-        drop(lock);
         let displaced = files_of(&directory.join(split(&unit.path).1));
+        move_unit(old, &displaced, held)?;
         let inserted = self.insert_unit(unit, old);
 
-        let is_used = is_in_use(&displaced[DATABASE]);
         let former: [_; SLOTS] =
             std::array::from_fn(|slot| self.examine(unit, slot, &displaced[slot], &old[slot]));
         if former.contains(&ReplacedFile::OfReceiver) {
             let first = displaced.iter().position(|it| is_file_or_link(it)).unwrap_or(DATABASE);
             self.site.note_conflict(&files_of(&unit.path)[first]);
-        } else if let Some(directory) = kept.filter(|_| inserted.is_ok() && !is_used) {
+        } else if let Some(directory) = kept.filter(|_| inserted.is_ok()) {
             let keeps_database = former[DATABASE] != ReplacedFile::Needless;
             for (slot, path) in files_of(&unit.path).into_iter().enumerate() {
                 let renamed = match former[slot] {
@@ -344,7 +330,14 @@ impl FolderMerge<'_> {
 
     /// Fails if a program has created the database meanwhile, because that removes its journals.
     fn insert_unit(&mut self, unit: &StagedUnit, at: &[PathBuf; SLOTS]) -> ExtractResult<()> {
+        if (DATABASE + 1..SLOTS).any(|slot| unit.item(slot).is_some()) {
+            reserve_name(&at[DATABASE])?;
+        }
         for slot in (0..SLOTS).rev() {
+            if slot == DATABASE {
+                // This fails for a directory with files, which `place` keeps.
+                drop(fs::remove_dir(&at[DATABASE]));
+            }
             let Some(entry) = unit.entry(slot) else { continue };
             if entry.is_directory() || at[slot].symlink_metadata().is_ok_and(|it| it.is_dir()) {
                 self.place(entry, EntryPlace::Folder, &unit.new[slot])?;
@@ -377,29 +370,4 @@ impl FolderMerge<'_> {
 
 fn changes_folder(entry: &FolderEntry, place: EntryPlace) -> bool {
     place == EntryPlace::Folder && entry.change != EntryChange::Gone
-}
-
-fn is_file_or_link(path: &Path) -> bool {
-    path.symlink_metadata().is_ok_and(|found| !found.is_dir())
-}
-
-/// Moves the files of the database `path` to a directory. Its companions are linked there first, so
-/// it is with them in either place after a kill. FAT has no links.
-fn move_unit(from: &[PathBuf; SLOTS], directory: &PinnedDirectory, path: &Path) -> io::Result<()> {
-    let to = files_of(&directory.join(split(path).1));
-    let companions = || from.iter().zip(&to).skip(1).filter(|(from, _)| is_file_or_link(from));
-    for (from, to) in companions() {
-        drop(fs::hard_link(from, to));
-    }
-    if is_file_or_link(&from[DATABASE])
-        && let Err(error) = fs::rename(&from[DATABASE], &to[DATABASE])
-    {
-        companions().for_each(|(_, to)| drop(fs::remove_file(to)));
-        return Err(error);
-    }
-    for (from, to) in companions() {
-        // A rename does nothing if both names are links to one file.
-        if_exists(fs::rename(from, to).and_then(|()| fs::remove_file(from)))?;
-    }
-    Ok(())
 }

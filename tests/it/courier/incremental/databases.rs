@@ -1,12 +1,13 @@
 //! An SQLite database and its journals are one unit.
 
 use std::fs::{self, File};
-use std::os::unix::fs::{MetadataExt as _, symlink};
+use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::process::Command;
 
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use super::{COPY, FolderPair};
+use super::{COPY, FolderPair, Side};
+use crate::data_directory::as_user;
 use crate::support::{Ran, Workplace, noise, plain_node, require, size, wait_until};
 
 impl FolderPair {
@@ -81,12 +82,48 @@ fn a_database_waits_for_the_end_of_a_transaction() {
     pair.write_database(2);
     pair.alice.succeeds("send field --incremental");
     assert!(pair.alice.run("flush").stderr.contains("inbox"));
-    assert!(pair.bob.run("list --received").stdout.contains("has locked the database"));
+    assert!(pair.bob.run("list --received").stdout.contains("has opened the database"));
     fs::remove_file(pair.bob.here.path(journal)).unwrap();
     drop(database);
     let sent = fs::read(pair.alice.here.path("field/db")).unwrap();
     let copy = pair.bob.here.path(format!("{COPY}/db"));
     wait_until("a retry", || fs::read(&copy).is_ok_and(|found| found == sent));
+}
+
+#[test]
+fn a_database_waits_for_the_pool_of_another_user() {
+    const USER: u32 = 54_321;
+    if !require("root") {
+        return;
+    }
+    let (alice, bob) = Side::pair("");
+    bob.configure("inbox = '../in'");
+    alice.add_peer("bob", &bob.key(), "");
+    let stick = bob.here.path("stick");
+    fs::create_dir(&stick).unwrap();
+    let import = || Ran::of(as_user(&bob.here, USER, USER, ["courier", "import", "stick"]));
+    let deliver = |day: u8| {
+        alice.here.file("field/db", format!("SQLite format 3\0{day}"));
+        alice.succeeds("send field --incremental");
+        alice.succeeds(&format!("export {}", stick.display()));
+        let mut give = Command::new("chown");
+        give.args(["-R", &USER.to_string()]).arg(bob.here.path(""));
+        Ran::of(give).output();
+        import()
+    };
+    assert_eq!(deliver(1).code, 0);
+
+    let copy = bob.here.path(format!("{COPY}/db"));
+    let pool = [(); 2].map(|()| File::open(&copy).unwrap());
+    fcntl_lock(&pool[0], FlockOperation::LockShared).unwrap();
+    assert!(deliver(2).stderr.contains("has opened the database"));
+    drop(pool);
+    chown(&copy, Some(0), None).unwrap();
+    assert!(import().stderr.contains("belongs to another user"));
+    assert!(fs::read(&copy).unwrap().ends_with(b"1"));
+    chown(&copy, Some(USER), None).unwrap();
+    assert_eq!(import().code, 0);
+    assert!(fs::read(&copy).unwrap().ends_with(b"2"));
 }
 
 #[test]

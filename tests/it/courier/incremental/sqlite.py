@@ -5,17 +5,20 @@ It runs in the current directory. SENDER is the sender's program, such as that o
 
 - At each kill, the inbox has the former files of the database, the sender's, or no database.
 - After a delivery, it has the sender's rows, whatever the receiver's programs do afterwards.
+- While a program has the database open, the inbox keeps its version.
 - Each row that the receiver has committed stays in an intact database, also after a prune.
 
 Only child processes read the files, because a process loses its locks when it closes a file.
 """
 
 import itertools
+import os
 import random
 import shutil
 import sqlite3
 import subprocess
 import sys
+import time
 from contextlib import closing
 from pathlib import Path
 
@@ -129,7 +132,7 @@ def deliver(kill_at):
 def end_programs():
     while open_programs:
         connection, event = open_programs.pop()
-        if "write" in event and connection.execute("pragma journal_mode").fetchone() == ("wal",):
+        if "write" in event:
             connection.execute(ADD_NOTE, [new_note()])
         connection.close()
 
@@ -140,14 +143,13 @@ def play(source_event, copy_event, kill_at=None):
     use_copy(copy_event)
     change_source(source_event)
     said = deliver(kill_at)
-    # With a rollback journal, a connection has no lock between its queries either.
-    if "has opened the database" in said:
-        assert open_programs, said
+    assert ("has opened the database" in said) == bool(open_programs), said
+    if open_programs:
         end_programs()
         said += deliver(None)
     if not kill_at and ("write" in copy_event or copy_event == "crash"):
         assert said.count("conflict:") == 1, said
-    elif copy_event != "read" and not kill_at and not has_journal:
+    elif copy_event not in ("read", "read and stay") and not kill_at and not has_journal:
         assert "conflict:" not in said, said
     end_programs()
     assert snapshot(COPY) == snapshot(SOURCE), "the copy is not the sender's version"
@@ -155,7 +157,7 @@ def play(source_event, copy_event, kill_at=None):
 
 
 def check_notes():
-    kept = [rows_of(database, "notes") for database in Path("in").glob(".kept/**/log.db")]
+    kept = [rows_of(database, "notes") for database in Path("in").glob(".kept/**/log.db") if database.is_file()]
     assert notes <= set().union(*kept), "an edit is lost"
 
 
@@ -178,50 +180,72 @@ for copy_event in "read only", "write", "read and stay", "write and stay", "prun
     play("insert", copy_event)
 
 
-def check_waiting(connection, former_rows):
+def export_change(event):
+    change_source(event)
     succeed("laptop", "courier", "send", "field", "--incremental")
     succeed("laptop", "courier", "export", "stick")
-    waiting = run("office", "courier", "import", "stick")
-    assert waiting.returncode == 1 and "has opened the database" in waiting.stderr, waiting
-    assert {row[0] for row in connection.execute("select * from log")} == former_rows
 
 
-def deliver_at_once():
+def check_waiting(imported, former):
+    assert imported.returncode == 1 and "has opened the database" in imported.stderr, imported
+    assert snapshot(COPY) == former
+
+
+def check_delivery():
     said = deliver(None)
     assert snapshot(COPY) == snapshot(SOURCE), said
 
 
-# A connection has no lock before its first query, and then looks for the journal by its name. In a
+# A connection has no lock before its first query, nor between queries with a rollback journal. In a
 # pool, another connection has a lock meanwhile.
-for has_journal, is_pool in itertools.product([True, False], repeat=2):
-    print("idle", has_journal, is_pool, flush=True)
+for first, second, is_pool in itertools.product(["truncate", "no journal"], ["insert", "no journal"], [True, False]):
+    print("idle", first, second, is_pool, flush=True)
+    play(first, "nothing")
     if is_pool:
         use_copy("read and stay")
-    former_rows, idle = rows_of(COPY, "log"), sqlite3.connect(f"file:{COPY}?mode=ro", uri=True)
-    change_source("truncate")
-    if has_journal:
-        change_source("insert")
-    check_waiting(idle, former_rows)
-    # Connections that have made a query hold nothing back, also after they are displaced.
-    for _ in range(2):
-        deliver_at_once()
-        change_source("insert")
-    idle.close()
+    with closing(sqlite3.connect(COPY)):
+        former = snapshot(COPY)
+        for day in range(2):
+            Path("field/other").write_text(text := f"{first} {second} {is_pool} {day}")
+            export_change(second)
+            check_waiting(run("office", "courier", "import", "stick"), former)
+            assert COPY.with_name("other").read_text() == text, "the database holds another file back"
     end_programs()
-    play("insert", "nothing")
+    check_delivery()
 
-# With a rollback journal, each query looks for it, also in a database that was replaced or kept.
-for copy_event, source_event in itertools.product(["read and stay", "write and stay"], ["hot journal", "insert"]):
-    print("replaced", copy_event, source_event, flush=True)
-    play("no journal", "nothing")
-    use_copy(copy_event)
-    former_rows = rows_of(COPY, "log")
-    change_source("no journal")
-    deliver_at_once()
-    change_source(source_event)
-    check_waiting(open_programs[0][0], former_rows)
-    end_programs()
-    deliver_at_once()
+
+def import_slowly(has_begun):
+    """Starts an import that pauses before each exchange, and returns once `has_begun` is true."""
+    strace = ["strace", "-f", "-o", "/dev/null", "--trace=renameat2", "--inject=renameat2:delay_enter=500ms"]
+    command = [*strace, NODE, "--data-dir", "office", "courier", "import", "stick"]
+    importing = subprocess.Popen(command, stderr=subprocess.PIPE, text=True)
+    while not has_begun():
+        assert importing.poll() is None, importing.stderr.read()
+        time.sleep(0.005)
+    return importing
+
+
+def kept_directories():
+    return {Path(top, COPY.name) for top, directories, _ in os.walk("in/.kept") if COPY.name in directories}
+
+
+print("opened just before the exchange", flush=True)
+play("truncate", "nothing")
+export_change("passive")
+former = snapshot(COPY)
+importing = import_slowly(kept_directories)
+with closing(sqlite3.connect(COPY, isolation_level=None)) as late:
+    said = importing.communicate()[1]
+    check_waiting(subprocess.CompletedProcess([], importing.returncode, stderr=said), former)
+    late.execute(ADD_NOTE, [new_note()])
+check_delivery()
+
+print("opened during the exchange", flush=True)
+export_change("passive")
+importing = import_slowly(lambda: not COPY.is_file())
+creator = subprocess.run([sys.executable, "-c", CRASHING_WRITER, COPY, "none"], capture_output=True, text=True)
+assert "unable to open" in creator.stderr, creator
+assert importing.wait() == 0 and snapshot(COPY) == snapshot(SOURCE)
 
 # Not each architecture has the calls with a `?`.
 CALLS = ["?rename,?renameat", "renameat2", "linkat", "?unlink,unlinkat"]

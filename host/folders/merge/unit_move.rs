@@ -1,0 +1,74 @@
+//! Moves a database with its companions, while programs may open it and the node may be killed.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+
+use crate::connections::{ClosedDatabase, IS_OPEN};
+use crate::databases::{DATABASE, SLOTS};
+use crate::file_tree::rename_new;
+use crate::storage::if_exists;
+
+pub fn is_file_or_link(path: &Path) -> bool {
+    path.symlink_metadata().is_ok_and(|found| !found.is_dir())
+}
+
+/// Moves a unit, and leaves an empty directory at the name of its database. Its companions are
+/// linked first, so the database is with them in either place after a kill. FAT has no links.
+pub fn move_unit(
+    from: &[PathBuf; SLOTS],
+    to: &[PathBuf; SLOTS],
+    held: Option<ClosedDatabase>,
+) -> io::Result<()> {
+    let companions = || from.iter().zip(to).skip(1).filter(|(from, _)| is_file_or_link(from));
+    for (from, to) in companions() {
+        drop(fs::hard_link(from, to));
+    }
+    if let Err(error) = move_database(&from[DATABASE], &to[DATABASE], held) {
+        if !is_file_or_link(&to[DATABASE]) {
+            companions().for_each(|(_, to)| drop(fs::remove_file(to)));
+        }
+        return Err(error);
+    }
+    for (from, to) in companions() {
+        // A rename does nothing if both names are links to one file.
+        if_exists(fs::rename(from, to).and_then(|()| fs::remove_file(from)))?;
+    }
+    Ok(())
+}
+
+/// Puts the database back if a program has found it under its name meanwhile.
+fn move_database(from: &Path, to: &Path, held: Option<ClosedDatabase>) -> io::Result<()> {
+    if !is_file_or_link(from) {
+        return reserve_name(from);
+    }
+    swap_with_directory(from, to)?;
+    if held.as_ref().is_some_and(ClosedDatabase::is_wanted) {
+        exchange(to, from).or_else(|_| fs::remove_dir(from).and_then(|()| rename_new(to, from)))?;
+        drop(fs::remove_dir(to));
+        return Err(io::Error::other(IS_OPEN));
+    }
+    Ok(())
+}
+
+fn swap_with_directory(file: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir(to)?;
+    exchange(file, to).or_else(|_| {
+        // NFS and some drivers of USB drives cannot exchange.
+        fs::remove_dir(to)?;
+        fs::rename(file, to)?;
+        reserve_name(file)
+    })
+}
+
+fn exchange(one: &Path, other: &Path) -> io::Result<()> {
+    Ok(renameat_with(CWD, one, CWD, other, RenameFlags::EXCHANGE)?)
+}
+
+/// While a directory has the name of a database, no program can create another beside its journals.
+pub fn reserve_name(database: &Path) -> io::Result<()> {
+    let is_directory = || database.symlink_metadata().is_ok_and(|found| found.is_dir());
+    fs::create_dir(database).or_else(|error| if is_directory() { Ok(()) } else { Err(error) })
+}
