@@ -44,6 +44,11 @@ impl RecordedResults {
         }
     }
 
+    /// Returns the empty text for a name without marks.
+    pub fn marks(&self) -> &str {
+        if let Self::Marks(marks) = self { marks } else { "" }
+    }
+
     /// Returns whether the name accepts the finding with these `marks`.
     pub fn accepts(&self, marks: &str) -> bool {
         match self {

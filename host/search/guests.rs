@@ -97,18 +97,7 @@ impl ProbedGuests<'_> {
             stopped: (kind == Some(FindingKind::Costly)).into(),
         };
         let gas = total_gas;
-        ProbedTrial {
-            status,
-            kind,
-            change,
-            is_reviewed,
-            tally,
-            complaint,
-            runs,
-            results,
-            visits,
-            gas,
-        }
+        ProbedTrial { status, kind, is_reviewed, tally, complaint, runs, results, visits, gas }
     }
 
     /// Runs the reviewed builds, whose coverage and gas do not count.

@@ -41,6 +41,12 @@ impl KeptBuilds {
         Self { builds: guests.iter().map(build).collect(), findings }
     }
 
+    /// The findings do not count.
+    pub fn digest(&self) -> Digest {
+        let parts = self.builds.iter().flat_map(|it| [&it.wasm, &it.args]);
+        Digest::of(String::from_iter(parts.map(|it| Digest::of(it).to_string())).as_bytes())
+    }
+
     pub fn encode(&self) -> anyhow::Result<Vec<u8>> {
         let body = postcard::to_vec(self)?;
         Ok([MAGIC, Digest::of(&body).to_string().as_bytes(), &body].concat())

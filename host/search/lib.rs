@@ -25,6 +25,7 @@ mod pool;
 mod corpus;
 mod coverage;
 mod kept_builds;
+mod job_mark;
 mod report;
 mod campaign;
 mod screening;
@@ -32,6 +33,7 @@ mod search;
 
 pub use self::compiler::compile_with_probes;
 pub use self::coverage::SearchCoverage;
+pub use self::job_mark::{AcceptedJob, JobMark};
 pub use self::kept_builds::KeptBuilds;
 pub use self::messages::INPUT_BYTES_MAX;
 pub use self::report::{SearchEnd, SearchReport};

@@ -1,5 +1,6 @@
 //! `SearchReport`: the result of a search, before and after the ordinary comparison has judged it.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use compute_compare::{
@@ -11,6 +12,7 @@ use compute_layout::Verdict;
 use serde::Serialize;
 
 use crate::cause::{FINDINGS_MAX, FindingKind};
+use crate::job_mark::JobMark;
 use crate::messages::{INPUT_BYTES_MAX, InputTally, MutationCount, NumberedInput};
 
 const QUOTED_BYTES_MAX: usize = 60;
@@ -120,25 +122,42 @@ impl SearchReport {
         comparison: &mut Comparison<'_>,
         directory: &Path,
         earlier: &[ComparedInput],
+        job: Option<&JobMark>,
     ) {
         self.findings.sort_by_key(|finding| finding.kind);
         self.omitted_findings = self.findings.len().saturating_sub(FINDINGS_MAX) as u64;
         self.findings.truncate(FINDINGS_MAX);
-        for finding in &mut self.findings {
-            let index = comparison.inputs.len();
+        let first = comparison.inputs.len();
+        let mut new_stems = Vec::new();
+        let mut keys = BTreeSet::new();
+        for (index, finding) in self.findings.iter_mut().enumerate() {
             let mut stem = finding.path.display().to_string();
             let file = InputFile::regular(&finding.path.with_extension(&self.extension));
             comparison.inputs.push(ComparedInput::of_bytes(file, &finding.bytes));
+            let mut marks = String::new();
             if finding.kind != FindingKind::Costly {
-                stem += &format!("-{}", comparison.marks_of(index));
+                marks = comparison.marks_of(first + index);
+                stem += &format!("-{marks}");
             }
             // An earlier search may have had seeds with another extension.
             let mut saved = earlier.iter().map(|input| &input.file.source);
-            let saved = saved.find(|path| path.file_stem() == Some(stem.as_ref())).cloned();
-            finding.path =
-                saved.unwrap_or_else(|| directory.join(stem).with_extension(&self.extension));
-            let file = InputFile::regular(&finding.path);
-            comparison.inputs[index] = ComparedInput::of_bytes(file, &finding.bytes);
+            if let Some(saved) = saved.find(|path| JobMark::split(path).0 == stem) {
+                finding.path.clone_from(saved);
+            } else if finding.kind == FindingKind::Dependence {
+                // Nobody can accept it, so it is no part of the job's mark.
+                finding.path = directory.join(stem).with_extension(&self.extension);
+            } else {
+                keys.insert((content_digits(&finding.bytes), marks));
+                new_stems.push((index, stem));
+            }
+        }
+        let ending = job.map(|job| job.ending(&keys)).unwrap_or_default();
+        for (index, stem) in new_stems {
+            self.findings[index].path =
+                directory.join(stem + &ending).with_extension(&self.extension);
+        }
+        for (input, finding) in comparison.inputs[first..].iter_mut().zip(&self.findings) {
+            *input = ComparedInput::of_bytes(InputFile::regular(&finding.path), &finding.bytes);
         }
     }
 

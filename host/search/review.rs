@@ -8,9 +8,6 @@ pub struct SearchReview<'a> {
     pub accepted: &'a [Vec<u8>],
     /// `None` if no builds are reviewed; else those that differ from the present guests.
     pub builds: Option<&'a [ReviewedBuild]>,
-    /// Whether the corpus has no record of a failed job, as in a cache that only a pass saves. A
-    /// newly accepted finding then stands for the inputs for which that job has reported it.
-    pub lacks_proposal: bool,
 }
 
 pub struct ReviewedBuild {
@@ -25,7 +22,6 @@ pub struct ReviewSetup {
     pub accepted: Vec<Vec<u8>>,
     /// The guest of each reviewed build, whose code and job are the last ones.
     pub replaced: Option<Vec<usize>>,
-    pub lacks_proposal: bool,
 }
 
 impl SearchReview<'_> {
@@ -33,7 +29,6 @@ impl SearchReview<'_> {
         ReviewSetup {
             accepted: self.accepted.to_vec(),
             replaced: self.builds.map(|builds| builds.iter().map(|it| it.guest).collect()),
-            lacks_proposal: self.lacks_proposal && self.builds.is_some(),
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::code_map::CodeMap;
 use crate::compiler::compile;
 use crate::corpus::SearchCorpus;
 use crate::coverage::SearchCoverage;
+use crate::job_mark::JobMark;
 use crate::messages::{INPUT_BYTES_MAX, NumberedInput, SearchWork, SuspectGroup, WorkerSetup};
 use crate::pool::{SearchPool, SearchedGuests};
 use crate::probes;
@@ -41,6 +42,8 @@ pub struct SearchOptions<'a> {
     pub earlier: &'a [ComparedInput],
     /// The directory in which the caller will save the findings.
     pub findings: &'a Path,
+    /// `None` unless the corpus keeps builds.
+    pub job: Option<&'a JobMark>,
     /// The accepted findings that it has are also the last inputs of the comparison.
     pub screening: ScreeningOptions<'a>,
 }
@@ -175,7 +178,7 @@ impl InputSearch {
         if is_interrupted() {
             report.end = SearchEnd::Interrupt;
         }
-        report.propose(comparison, options.findings, options.earlier);
+        report.propose(comparison, options.findings, options.earlier, options.job);
         // A plain comparison of the corpus would judge these files, so this one does too.
         let is_finding =
             |it: &ComparedInput| report.findings.iter().any(|f| f.path == it.file.source);

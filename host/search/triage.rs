@@ -5,8 +5,7 @@ use compute_compare::{BatchTest, ShrinkBudget, shrink};
 
 use crate::cause::{FINDINGS_MAX, FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::guests::ProbedGuests;
-use crate::messages::{MutationCount, NumberedInput, SuspectGroup, WorkerSetup};
-use crate::review::ResultChange;
+use crate::messages::{MutationCount, NumberedInput, SuspectGroup};
 use crate::trial::ProbedTrial;
 
 /// The budget for shrinking all inputs: about half a minute.
@@ -40,11 +39,6 @@ impl TriagedInput {
         let has_same_path = (&own.outcomes, &own.turning_blocks, &own.contrasts)
             == (&theirs.outcomes, &theirs.turning_blocks, &theirs.contrasts);
         has_same_path || has_same_complaint || has_same_turn
-    }
-
-    /// Returns whether it is an accepted finding whose results the reviewed builds do not have.
-    fn is_newly_accepted(&self) -> bool {
-        self.group.is_accepted && self.trial.change != ResultChange::Same
     }
 }
 
@@ -118,17 +112,8 @@ impl SuspectTriage<'_, '_> {
         ranked.sort_by_key(|TriagedInput { group, rank, .. }| {
             (!group.is_accepted, group.cause.kind, !group.cause.contrasts.is_empty(), *rank)
         });
-        let WorkerSetup { review, rules, .. } = self.guests.setup;
-        let lacks_proposal = review.as_ref().is_some_and(|it| it.lacks_proposal);
-        let newly_accepted = ranked.iter().filter(|it| it.is_newly_accepted()).count();
         let may_stand_for = |finding: &TriagedInput, next: &TriagedInput| {
-            let has_results = |results| results == finding.trial.results_digest(rules);
-            let was_reported = || {
-                newly_accepted >= FINDINGS_MAX || next.group.cause.results.is_none_or(has_results)
-            };
-            !finding.group.is_accepted
-                || next.trial.is_reviewed
-                || lacks_proposal && finding.is_newly_accepted() && was_reported()
+            !finding.group.is_accepted || next.trial.is_reviewed
         };
         let mut distinct: Vec<TriagedInput> = Vec::new();
         let mut variants = Vec::new();

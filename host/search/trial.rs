@@ -9,7 +9,6 @@ use crate::cause::{FindingCause, FindingKind, SuspectRank, UsualPaths};
 use crate::code_map::CodeMap;
 use crate::features::InputStatus;
 use crate::messages::{InputProposal, InputTally, NumberedInput, WorkerSetup};
-use crate::review::ResultChange;
 
 pub struct ProbedRun {
     pub class: RunClass,
@@ -23,9 +22,7 @@ pub struct ProbedRun {
 pub struct ProbedTrial {
     pub status: InputStatus,
     pub kind: Option<FindingKind>,
-    /// Its results beside those of the reviewed builds.
-    pub change: ResultChange,
-    /// Whether it has their results, or is an accepted finding, whose name pins its results.
+    /// Whether it has the results of the reviewed builds, or is an accepted finding, whose name pins its results.
     pub is_reviewed: bool,
     pub tally: InputTally,
     /// The logs of the guests that have not succeeded.
@@ -100,7 +97,7 @@ impl ProbedTrial {
         Some((cause, rank))
     }
 
-    pub fn results_digest(&self, rules: &ComparisonRules) -> Digest {
+    fn results_digest(&self, rules: &ComparisonRules) -> Digest {
         let results =
             self.results.iter().map(|it| it.as_ref().ok().map(|it| it.fingerprint(rules)));
         Digest::of(format!("{:?}", Vec::from_iter(results)).as_bytes())

@@ -1,7 +1,8 @@
 //! The builds that a corpus keeps for `compare --accept`.
 //!
 //! A job that passes keeps its guests as *reviewed*. A job with findings keeps them as *proposed*,
-//! and they become the reviewed ones once all those findings are accepted.
+//! and they become the reviewed ones once all those findings are accepted. A cache that only
+//! a pass saves has no proposal, but the names of the findings show whether the guests are those.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ use compute_compare::{
 };
 use compute_layout::Verdict;
 use compute_rerun::GuestReader;
-use compute_search::{KeptBuilds, ReviewedBuild};
+use compute_search::{AcceptedJob, JobMark, KeptBuilds, ReviewedBuild};
 
 const REVIEWED: &str = ".reviewed-builds";
 const PROPOSED: &str = ".proposed-builds";
@@ -30,7 +31,8 @@ pub struct CorpusReview {
     corpus: PathBuf,
     /// The reviewed builds that differ from the present guests; `None` if none are reviewed.
     pub builds: Option<Vec<ReviewedBuild>>,
-    pub lacks_proposal: bool,
+    pub job: JobMark,
+    pub accepted_job: AcceptedJob,
 }
 
 impl CorpusReview {
@@ -42,19 +44,33 @@ impl CorpusReview {
         reader: &GuestReader,
     ) -> anyhow::Result<Self> {
         let files = comparison.inputs.iter().rev().zip(accepted.iter().rev());
-        let names = files.map(|(file, it)| (content_digits(it), RecordedResults::of(file, it)));
-        let names: Vec<_> = names.collect();
+        let names: Vec<_> = files
+            .map(|(file, it)| (file, content_digits(it), RecordedResults::of(file, it)))
+            .collect();
         let is_accepted = |(digits, marks): &(String, String)| {
-            names.iter().any(|(content, results)| content == digits && results.accepts(marks))
+            names.iter().any(|(_, content, results)| content == digits && results.accepts(marks))
         };
-        let proposed = read_builds(&corpus.join(PROPOSED))?;
-        let mut review =
-            Self { corpus: corpus.to_owned(), builds: None, lacks_proposal: proposed.is_none() };
-        if let Some(proposed) = proposed.filter(|it| it.findings.iter().all(is_accepted)) {
-            review.keep_as_reviewed(&proposed)?;
-        }
+        let present = KeptBuilds::of(&comparison.guests, Vec::new());
         let path = corpus.join(REVIEWED);
-        review.builds = match read_builds(&path)? {
+        let mut reviewed = read_builds(&path)?;
+        let proposed = read_builds(&corpus.join(PROPOSED))?;
+        let is_proposed = proposed.as_ref().is_some_and(|it| it.digest() == present.digest());
+        if let Some(proposed) = proposed.filter(|it| it.findings.iter().all(is_accepted)) {
+            keep_as_reviewed(corpus, &proposed)?;
+            reviewed = Some(proposed);
+        }
+        let keys = names.iter().map(|(file, content, results)| {
+            (&*file.file.source, (content.clone(), results.marks().to_owned()))
+        });
+        let mut job = JobMark::new(reviewed.as_ref(), &present);
+        // A proposal also has the findings that an earlier job has named.
+        let accepted_job = if is_proposed { AcceptedJob::None } else { job.accepted_job(keys) };
+        if accepted_job == AcceptedJob::OfTheseGuests {
+            keep_as_reviewed(corpus, &present)?;
+            job = JobMark::new(Some(&present), &present);
+            reviewed = Some(present);
+        }
+        let builds = match reviewed {
             Some(kept) if kept.builds.len() == comparison.guests.len() => {
                 Some(replaced_builds(kept, comparison, reader).with_context(|| unreadable(&path))?)
             }
@@ -62,29 +78,29 @@ impl CorpusReview {
             None if corpus.join(HISTORY).exists() => Some(Vec::new()),
             _ => None,
         };
-        Ok(review)
+        Ok(Self { corpus: corpus.to_owned(), builds, job, accepted_job })
     }
 
     /// Keeps the guests of a job whose search has ended without an error or an interrupt.
     pub fn keep(&self, guests: &[ComparedGuest], report: &ComparisonReport) -> anyhow::Result<()> {
         let builds = KeptBuilds::of(guests, report.unaccepted.clone());
         if report.verdict == Verdict::Agree {
-            self.keep_as_reviewed(&builds)
+            keep_as_reviewed(&self.corpus, &builds)
         } else if builds.findings.is_empty() {
             Ok(())
         } else {
             replace_file(&self.corpus.join(PROPOSED), &builds.encode()?)
         }
     }
+}
 
-    fn keep_as_reviewed(&self, builds: &KeptBuilds) -> anyhow::Result<()> {
-        replace_file(&self.corpus.join(REVIEWED), &builds.encode()?)?;
-        for path in [PROPOSED, HISTORY].map(|name| self.corpus.join(name)) {
-            if_exists(std::fs::remove_file(&path))
-                .with_context(|| format!("cannot remove `{}`", path.display()))?;
-        }
-        Ok(())
+fn keep_as_reviewed(corpus: &Path, builds: &KeptBuilds) -> anyhow::Result<()> {
+    replace_file(&corpus.join(REVIEWED), &builds.encode()?)?;
+    for path in [PROPOSED, HISTORY].map(|name| corpus.join(name)) {
+        if_exists(std::fs::remove_file(&path))
+            .with_context(|| format!("cannot remove `{}`", path.display()))?;
     }
+    Ok(())
 }
 
 /// Returns whether a file has the name of kept builds, and so is no input.

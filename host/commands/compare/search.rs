@@ -20,14 +20,18 @@ use compute_interface::figures::counted;
 use compute_interface::terminal::on_interrupt;
 use compute_remote::Session;
 use compute_search::{
-    INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchEnd, SearchOptions, SearchReport,
-    SearchReview,
+    AcceptedJob, INPUT_BYTES_MAX, InputSearch, SearchCoverage, SearchEnd, SearchOptions,
+    SearchReport, SearchReview,
 };
 
 const REPEAT_TIME: Duration = Duration::from_millis(200);
 
 const NO_BUILDS: &str = "without a reviewed build, each file excuses only itself; a --corpus of \
     compiled guests gets one when all findings of its last job are accepted";
+
+const OTHER_JOB: &str = "some files excuse only themselves, because their job had further \
+    findings or another build; accept all findings in a commit that leaves the build as it is, or \
+    let the CI save the corpus also when the job fails";
 
 static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
@@ -130,7 +134,6 @@ impl SearchArgs {
         let review = report.accepts.then(|| SearchReview {
             accepted: &report.accepted,
             builds: kept.as_ref().and_then(|it| it.builds.as_deref()),
-            lacks_proposal: kept.as_ref().is_some_and(|it| it.lacks_proposal),
         });
         let search = InputSearch::compile(comparison, review.as_ref())?;
         let replaced = review.and_then(|it| it.builds?.last());
@@ -144,6 +147,7 @@ impl SearchArgs {
             bytes_max: self.search_bytes.map(|bytes| bytes as usize),
             earlier,
             findings: &self.corpus.clone().unwrap_or_default().join(FINDINGS),
+            job: kept.as_ref().map(|it| &it.job),
             screening: ScreeningOptions {
                 accepted: &report.accepted,
                 is_interrupted: &|| IS_INTERRUPTED.load(Ordering::Relaxed),
@@ -228,9 +232,13 @@ impl SearchResults {
     pub fn add_to(&self, report: &mut ComparisonReport) {
         self.search.iter().for_each(|search| search.add_to(report));
         report.more_rows.push(("minimized", Vec::from_iter(self.minimized.clone())));
-        let has_builds = self.review.as_ref().is_some_and(|it| it.builds.is_some());
-        if self.search.is_some() && !has_builds && report.has_accepted_and_new_findings() {
-            report.more_rows.push(("accepted", vec![NO_BUILDS.to_owned()]));
+        if self.search.is_some() && report.has_accepted_and_new_findings() {
+            let why = match &self.review {
+                Some(review) if review.accepted_job == AcceptedJob::Other => Some(OTHER_JOB),
+                Some(review) if review.builds.is_some() => None,
+                _ => Some(NO_BUILDS),
+            };
+            report.more_rows.push(("accepted", Vec::from_iter(why.map(str::to_owned))));
         }
         // The coverage says how much an agreement is worth.
         let agrees = !self.search.as_ref().is_some_and(SearchReport::has_difference_or_trap);

@@ -1,6 +1,7 @@
 //! The reviewed build that a corpus keeps for `compare --accept`.
 
 use std::fs;
+use std::process::Command;
 
 use serde_json::Value;
 
@@ -34,6 +35,25 @@ fn passes(here: &Workplace, table: &str) -> bool {
     job(here, table)["verdict"] == "agree"
 }
 
+/// The corpus as a CI's cache has it before a job.
+struct CorpusCache<'a>(&'a Workplace);
+
+impl<'a> CorpusCache<'a> {
+    fn of(here: &'a Workplace) -> Self {
+        Self::shell(here, "mkdir -p corpus && rm -rf cached && cp -r corpus cached");
+        Self(here)
+    }
+
+    fn restore(&self) {
+        Self::shell(self.0, "rm -rf corpus && cp -r cached corpus");
+    }
+
+    fn shell(here: &Workplace, line: &str) {
+        let status = Command::new("sh").args(["-c", line]).current_dir(here.path("")).status();
+        assert!(status.unwrap().success(), "{line}");
+    }
+}
+
 /// Returns a place in which a job has passed with one accepted entry.
 fn with_reviewed_entry() -> Workplace {
     let here = with_release(ENTRY);
@@ -43,11 +63,12 @@ fn with_reviewed_entry() -> Workplace {
 }
 
 /// The builds change entries, revert them and repeat earlier tables. The user accepts all findings
-/// of a job, or only some, and may do so in the commit of the next change.
+/// of a job, or only some, and may do so in the commit of the next change. Some caches keep the
+/// corpus only after a pass.
 #[test]
 fn after_a_pass_each_change_fails_whatever_is_accepted() {
     let [mut refused, mut reviewed] = [0; 2];
-    for seed in 0..size(3, 40) {
+    for seed in 0..size(4, 40) {
         let mut rng = fastrand::Rng::with_seed(seed);
         // With the rest of the input in the output, a change has countless results.
         let echo = ENTRY.replace("$show (i32.const 1)", "$show (i32.const 4)");
@@ -63,6 +84,7 @@ fn after_a_pass_each_change_fails_whatever_is_accepted() {
                 _ => {}
             }
             guest(&here, "new", str::from_utf8(&table).unwrap(), body);
+            let cache = CorpusCache::of(&here);
             let found = report(&here, JOB);
             if found["verdict"] == "agree" {
                 assert_eq!(table, approved, "seed {seed}, day {day}: {found}");
@@ -80,6 +102,9 @@ fn after_a_pass_each_change_fails_whatever_is_accepted() {
             }
             for (from, to) in places {
                 fs::rename(here.path(from), here.path(to)).unwrap();
+            }
+            if seed % 4 >= 2 {
+                cache.restore();
             }
         }
     }
@@ -132,6 +157,36 @@ fn a_regression_fails_in_the_commit_that_accepts_a_change() {
 }
 
 #[test]
+fn the_names_of_the_findings_review_only_their_own_build() {
+    for has_passed in [true, false] {
+        let here = with_release(ENTRY);
+        assert!(!has_passed || passes(&here, "11111111"));
+        let cache = CorpusCache::of(&here);
+        accept(&here, &job(&here, "11121111"));
+        cache.restore();
+        guest(&here, "new", "11121121", ENTRY);
+        says(&here.run(&format!("compare {JOB}")), 1, &["further findings or another build"]);
+        cache.restore();
+        assert!(passes(&here, "11121111"));
+    }
+}
+
+#[test]
+fn some_findings_of_several_jobs_review_no_build() {
+    let here = with_release(COPY);
+    guest(&here, "new", "footer", &format!("{COPY} {SAY}"));
+    let cache = CorpusCache::of(&here);
+    for _ in 0..3 {
+        let found = report(&here, JOB);
+        assert_eq!(found["verdict"], "disagree");
+        for (from, to) in places_to_accept(&found).into_iter().skip(1) {
+            fs::rename(here.path(from), here.path(to)).unwrap();
+        }
+        cache.restore();
+    }
+}
+
+#[test]
 fn a_return_to_the_results_of_the_release_is_a_change() {
     let here = with_reviewed_entry();
     guest(&here, "new", "11111111", ENTRY);
@@ -149,10 +204,11 @@ fn without_the_build_an_accepted_file_excuses_only_itself() {
     fs::write(here.path(REVIEWED), "<<<<<<<").unwrap();
     here.run(&format!("compare {JOB}")).is_error("restore that file, or remove it");
     fs::remove_file(here.path(REVIEWED)).unwrap();
-    let found = job(&here, "11121111");
+    // The guest never reads the ninth entry, so this build has the same results.
+    let found = job(&here, "111211111");
     assert_eq!((&found["verdict"], &found["counts"]["accepted"]), (&"disagree".into(), &1.into()));
     accept(&here, &found);
-    assert!(passes(&here, "11121111"));
+    assert!(passes(&here, "111211111"));
 }
 
 #[test]
