@@ -10,6 +10,7 @@
 
 mod batch;
 mod sled_file;
+mod page_store;
 mod pages;
 mod index;
 mod end;

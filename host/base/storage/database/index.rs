@@ -82,6 +82,8 @@ pub struct SledIndex {
     /// `None` after [`SledIndex::close`].
     pages: Option<RecordPages>,
     contents: RecordSum,
+    /// The bytes of the records that a rebuild will give it.
+    pub planned_bytes: u64,
     is_in_doubt: bool,
 }
 
@@ -158,7 +160,7 @@ impl SledIndex {
 
     fn at(path: PathBuf, closed: ClosedIndex) -> io::Result<Self> {
         let pages = Some(RecordPages::new(SledFile::open(&path)?, closed.root));
-        Ok(Self { path, pages, contents: closed.contents, is_in_doubt: false })
+        Ok(Self { path, pages, contents: closed.contents, planned_bytes: 0, is_in_doubt: false })
     }
 
     pub fn is_sparse(&self) -> io::Result<bool> {
@@ -199,7 +201,7 @@ impl SledIndex {
     fn call<T>(&mut self, call: impl FnOnce(&mut RecordPages) -> io::Result<T>) -> io::Result<T> {
         let pages = self.pages.as_mut().filter(|_| !self.is_in_doubt);
         let pages = pages.ok_or_else(|| io::Error::other("its index is closed"))?;
-        pages.set_record_bytes(self.contents.bytes);
+        pages.set_record_bytes(self.contents.bytes.max(self.planned_bytes));
         catching(|| call(pages)).inspect_err(|_| self.is_in_doubt = true)
     }
 }

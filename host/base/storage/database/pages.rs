@@ -16,6 +16,7 @@ use sled::IVec;
 
 use super::KeyValue;
 use super::batch::{LENGTHS_BYTES, WriteBatch};
+use super::page_store::PageStore;
 use super::sled_file::{PIECE_BYTES, SledFile};
 use crate::digest::Digest;
 
@@ -51,11 +52,6 @@ pub struct RecordPages {
     below_root: u8,
 }
 
-struct PageStore {
-    sled: SledFile,
-    loaded_bytes: usize,
-}
-
 /// A page in memory. It may be empty or too long, until it is written.
 #[derive(Default)]
 struct LoadedPage {
@@ -75,8 +71,11 @@ struct RecordScan<'a> {
 
 impl RecordPages {
     pub fn new(sled: SledFile, root: RootPage) -> Self {
-        let store = PageStore { sled, loaded_bytes: 0 };
-        Self { store, root: LoadedPage::decode(&root.records), below_root: root.below }
+        Self {
+            store: PageStore::new(sled),
+            root: LoadedPage::decode(&root.records),
+            below_root: root.below,
+        }
     }
 
     pub const fn set_record_bytes(&mut self, bytes: u64) {
@@ -119,7 +118,7 @@ impl RecordPages {
     /// Writes all changes, and closes sled.
     pub fn close(mut self) -> io::Result<RootPage> {
         self.write()?;
-        self.store.sled.flush()?;
+        self.store.flush()?;
         let records = self.root.encode().pop().map(|(_, page)| page.0).unwrap_or_default();
         Ok(RootPage { below: self.below_root, records })
     }
@@ -145,12 +144,12 @@ impl RecordPages {
     }
 
     fn write(&mut self) -> io::Result<()> {
-        self.root.write_below(self.below_root, &mut self.store.sled)?;
+        self.root.write_below(self.below_root, &mut self.store)?;
         self.store.loaded_bytes = 0;
         while self.root.bytes() > PAGE_BYTES_MAX {
             self.below_root += 1;
             let former = std::mem::take(&mut self.root);
-            self.root.add(self.below_root, &former, &mut self.store.sled)?;
+            self.root.add(self.below_root, &former, &mut self.store)?;
         }
         if self.root.records.is_empty() {
             self.below_root = 0;
@@ -198,7 +197,7 @@ impl LoadedPage {
             Entry::Occupied(loaded) => return Ok(loaded.into_mut()),
             Entry::Vacant(entry) => entry,
         };
-        let bytes = store.sled.get(&key_of(level, entry.key()))?.ok_or_else(damaged)?;
+        let bytes = store.get(level, entry.key())?.ok_or_else(damaged)?;
         if self.records.get(entry.key()) != Some(&checksum_of(&bytes)) {
             return Err(damaged());
         }
@@ -244,35 +243,31 @@ impl LoadedPage {
     }
 
     /// Writes the changed pages below this one, whose level is `level`, and drops all.
-    fn write_below(&mut self, level: u8, sled: &mut SledFile) -> io::Result<()> {
+    fn write_below(&mut self, level: u8, store: &mut PageStore) -> io::Result<()> {
         for (name, mut page) in std::mem::take(&mut self.below) {
             if !page.is_changed {
                 continue;
             }
             if let Some(lower) = level.checked_sub(1) {
-                page.write_below(lower, sled)?;
+                page.write_below(lower, store)?;
             }
             if page.records.first_key_value().is_none_or(|(first, _)| *first != name) {
-                sled.set(&key_of(level, &name), None)?;
+                store.set(level, &name, None)?;
                 self.records.remove(&name);
             }
-            self.add(level, &page, sled)?;
+            self.add(level, &page, store)?;
         }
         Ok(())
     }
 
     /// Writes the records of `page` as pages of `level`, and names them in this one.
-    fn add(&mut self, level: u8, page: &Self, sled: &mut SledFile) -> io::Result<()> {
+    fn add(&mut self, level: u8, page: &Self, store: &mut PageStore) -> io::Result<()> {
         for (name, WriteBatch(bytes)) in page.encode() {
-            sled.set(&key_of(level, name), Some(&bytes))?;
+            store.set(level, name, Some(&bytes))?;
             self.records.insert(name.clone(), checksum_of(&bytes));
         }
         Ok(())
     }
-}
-
-fn key_of(level: u8, name: &[u8]) -> Vec<u8> {
-    [&[level], name].concat()
 }
 
 fn checksum_of(page: &[u8]) -> IVec {

@@ -149,7 +149,9 @@ pub fn rebuild_again(
 ) -> io::Result<()> {
     watch.during(|| index.close());
     let mut new = watch.during(|| SledIndex::create(path))?;
+    new.planned_bytes = index.contents().bytes;
     log.read(|batch| watch.during(|| new.apply(batch)))?;
+    new.planned_bytes = 0;
     new.confirm(index.contents())?;
     *index = new;
     Ok(())
