@@ -43,8 +43,8 @@ pub struct FolderRecords {
     pub without_inbox: Vec<IncrementSpan>,
     /// The increments that have arrived since the last merge. `None` if that is not known.
     pub arrived: Option<BTreeSet<u64>>,
-    /// The increments whose last merge has lacked a part of a database.
-    pub unpaired: BTreeSet<u64>,
+    /// The increments whose last merge has lacked a part of a database, or lost content.
+    pub to_list_again: BTreeSet<u64>,
     /// The stored increments that are not known to be complete.
     incomplete: BTreeSet<u64>,
     /// The report without these.
@@ -117,7 +117,7 @@ impl HeldFolder<'_> {
         *self.records = FolderRecords {
             revision: Some(store.revision()),
             in_inbox: store.inbox_folder(&self.folder)?,
-            unpaired: std::mem::take(&mut self.records.unpaired),
+            to_list_again: std::mem::take(&mut self.records.to_list_again),
             ..FolderRecords::default()
         };
         self.records.history.use_inbox(inbox);
@@ -287,10 +287,12 @@ impl HeldFolder<'_> {
     /// Returns the report about the folder, and whether a complete increment waits for the inbox.
     pub fn report(&mut self) -> Result<(FolderReport, bool), CourierStoreError> {
         self.check()?;
-        let FolderRecords { increments, incomplete, waiting, unpaired, .. } = &*self.records;
+        let FolderRecords { increments, incomplete, waiting, to_list_again, .. } = &*self.records;
         let mut report = self.records.report.clone();
-        // A sender of 0.7.0 lists an unchanged database again only with all other files.
-        report.add_fork(unpaired.iter().rfind(|id| waiting.contains_key(id)).map_or(0, |id| *id));
+        // Only a fork makes a sender list the files of an acknowledged increment again.
+        report.add_fork(
+            to_list_again.iter().rfind(|id| waiting.contains_key(id)).map_or(0, |id| *id),
+        );
         for StoredIncrement { span, state, .. } in incomplete.iter().map(|id| &increments[id]) {
             let lacks = if let IncrementState::Lacks(id) = state { *id } else { span.last };
             report.add_incomplete(*span, lacks);

@@ -8,14 +8,18 @@ use std::fs::{File, OpenOptions};
 use std::io::{self, ErrorKind};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
+use std::time::Duration;
 
 use compute_base::private_file;
 
 use crate::databases::is_locked;
-use crate::stamp::RETRY_PAUSES;
 
 /// The `libc` crate lacks this command of `fcntl`.
 const F_SETSIG: libc::c_int = 10;
+
+/// Pauses that outlast a short query. All databases of a merge share them, because many can wait.
+pub const PAUSES: [Duration; 3] =
+    [Duration::from_millis(5), Duration::from_millis(15), Duration::from_millis(30)];
 
 pub const IS_OPEN: &str = "a program has opened the database, and would mix two versions; it \
     follows when that program closes it";
@@ -30,12 +34,12 @@ pub struct ClosedDatabase {
 }
 
 impl ClosedDatabase {
-    /// Fails while a program has the database open. Returns `None` if it is no regular file.
-    pub fn hold(path: &Path) -> io::Result<Option<Self>> {
+    /// Fails if a program still has the database open when the `pauses` are used up. Returns `None`
+    /// if it is no regular file.
+    pub fn hold(path: &Path, pauses: &mut &[Duration]) -> io::Result<Option<Self>> {
         if !path.symlink_metadata().is_ok_and(|found| found.is_file()) {
             return Ok(None);
         }
-        let mut pauses = RETRY_PAUSES.into_iter();
         loop {
             let file = private_file::open(path, OpenOptions::new().read(true))?;
             match lease(&file) {
@@ -48,7 +52,7 @@ impl ClosedDatabase {
                 }
                 Err(_) => drop(file),
             }
-            std::thread::sleep(pauses.next().ok_or_else(|| io::Error::other(IS_OPEN))?);
+            std::thread::sleep(*pauses.split_off_first().ok_or_else(|| io::Error::other(IS_OPEN))?);
         }
     }
 

@@ -13,6 +13,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::time::Duration;
 
 use anyhow::anyhow;
 
@@ -21,6 +22,7 @@ use self::kept::KeptFile;
 use crate::attributes::{PrivateAccess, create_file};
 use crate::base::node_files::NodeFiles;
 use crate::base::private_file;
+use crate::connections::PAUSES;
 use crate::digest::Digest;
 use crate::error::{ExtractError, ExtractResult};
 use crate::file_tree::{PinnedDirectory, SHARED, begins_with, rename_new};
@@ -75,6 +77,8 @@ pub struct FolderMerge<'a> {
     kept: Option<Rc<PinnedDirectory>>,
     /// The kept files that can go when the merge is on disk.
     needless: Vec<KeptFile>,
+    /// The remaining pauses for open databases.
+    pauses: &'static [Duration],
     /// The directory of the last entry. This and all other paths begin with `name`.
     last: Option<(PathBuf, Rc<PinnedDirectory>)>,
 }
@@ -117,6 +121,7 @@ impl<'a> FolderMerge<'a> {
             nodes,
             kept: None,
             needless: Vec::new(),
+            pauses: &PAUSES,
             last: None,
         }
     }

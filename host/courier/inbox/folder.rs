@@ -128,13 +128,22 @@ impl FolderPublisher<'_> {
         merge.trusts_history = self.no_pruning.is_some();
         merge.access = courier.settings.private_files;
         let error = waiting.merge(&mut merge).map(|failures| summary_of(name, failures));
-        let unpaired = merge.unpaired.take();
+        let mut lost = merge.unpaired.take();
         site.reservation.commit();
         place.remove_unused(&site.kept);
 
-        records.unpaired.remove(&id);
-        if let Some(mut gone) = unpaired {
-            records.unpaired.insert(id);
+        // While an acknowledged increment has waited, an edit may have destroyed pruned content.
+        if lost.is_none()
+            && matches!(&error, Ok(Some(error)) if error.is_final())
+            && records.increments[&id].state == IncrementState::Complete
+        {
+            let mut gone = BTreeSet::new();
+            let state = records.history.check_noting(id, &mut gone);
+            lost = matches!(state, Ok(IncrementState::Lacks(_))).then_some(gone);
+        }
+        records.to_list_again.remove(&id);
+        if let Some(mut gone) = lost {
+            records.to_list_again.insert(id);
             gone.retain(|id| records.history.holds(*id));
             if !gone.is_empty() {
                 courier.store.mark_removed(&held.folder, gone)?;

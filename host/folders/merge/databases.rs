@@ -251,7 +251,7 @@ impl FolderMerge<'_> {
 
     fn hold(&mut self, database: &Path) -> io::Result<Option<ClosedDatabase>> {
         self.history.close_file();
-        ClosedDatabase::hold(database)
+        ClosedDatabase::hold(database, &mut self.pauses)
     }
 
     /// Returns false, and changes nothing, unless the database can stay.

@@ -91,6 +91,27 @@ fn a_database_waits_for_the_end_of_a_transaction() {
 }
 
 #[test]
+fn the_sender_learns_of_content_that_is_lost_during_a_wait() {
+    let pair = FolderPair::new("");
+    pair.write_database(1);
+    pair.write("db-wal", noise(2, 9_000));
+    pair.deliver("");
+    pair.bob.succeeds("prune --older-than 0s");
+    let copy = pair.bob.here.path(format!("{COPY}/db"));
+    let viewer = File::open(&copy).unwrap();
+    pair.write("db-wal", [noise(2, 9_000), noise(3, 100)].concat());
+    pair.alice.succeeds("send field --incremental");
+    assert!(pair.alice.run("flush").stderr.contains("inbox"));
+    // The viewer's end is a checkpoint.
+    fs::write(&copy, "SQLite format 3\0with its log").unwrap();
+    fs::remove_file(copy.with_file_name("db-wal")).unwrap();
+    drop(viewer);
+    wait_until("a retry", || !pair.bob.run("list --received").stdout.contains("has opened"));
+    pair.repair();
+    pair.is_equal("field", COPY);
+}
+
+#[test]
 fn a_database_waits_for_the_pool_of_another_user() {
     const USER: u32 = 54_321;
     if !require("root") {
