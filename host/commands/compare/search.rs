@@ -26,8 +26,8 @@ use compute_search::{
 
 const REPEAT_TIME: Duration = Duration::from_millis(200);
 
-const NO_BUILDS: &str = "without a reviewed build, each file excuses only itself; a --corpus of \
-    compiled guests gets one when all findings of its last job are accepted";
+const NO_BUILDS: &str = "without a reviewed build, each file excuses only itself; accept the new \
+    findings too, so that a --corpus of compiled guests gets one";
 
 const OTHER_JOB: &str = "some files excuse only themselves, because their job had further \
     findings or another build; accept all findings in a commit that leaves the build as it is, or \
