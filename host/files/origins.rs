@@ -16,7 +16,7 @@ use compute_proof::{JSON_BYTES_MAX, SliceProof};
 use rustix::fs::FsWord;
 
 use crate::made_files::{LockedFile, MadeFiles};
-use crate::privacy::NarrowedMode;
+use crate::privacy::{NarrowedMode, group_at};
 use crate::real_paths::{RealFile, RealPaths};
 
 /// The file systems of cards, sticks and discs: FAT, exFAT, ISO 9660 and UDF.
@@ -77,12 +77,10 @@ impl<'a> ResultOrigin<'a> {
         Self { files, ..self }
     }
 
-    /// Closes new files to the group, or to others, if they cannot read an input.
-    pub fn narrow(&self) -> NarrowedMode<'a> {
-        NarrowedMode::to_readers_of(
-            self.sources.iter().filter_map(|it| it.metadata().ok()),
-            self.mode_max,
-        )
+    /// Closes new files beside `result` to the group, or to others, if they cannot read an input.
+    pub fn narrow(&self, result: &Path) -> NarrowedMode<'a> {
+        let files = self.sources.iter().filter_map(|it| self.real.file(it));
+        NarrowedMode::to_readers_of(files, || group_at(result), self.mode_max)
     }
 
     /// Fails if the file at `result` belongs to another input.
@@ -119,7 +117,7 @@ impl<'a> ResultOrigin<'a> {
         for source in &self.sources {
             let file = self.real.file(source);
             facts.extend(self.paths(source, file.as_ref(), result));
-            read.extend(file.map(|it| it.metadata).or_else(|| source.metadata().ok()));
+            read.extend(file);
         }
         if self.sources.len() > 1 {
             facts.push(OriginFact::Count(self.sources.len()));
@@ -130,7 +128,8 @@ impl<'a> ResultOrigin<'a> {
         let marks = facts.iter().map(|fact| fact.mark(new)).filter(|mark| !is_recorded(mark));
         // If this fails, the origin stays unknown.
         let _ = self.made.add_all(marks.chain(self.files.iter().copied()).collect());
-        Ok(ResultClaim { _lock, _mode: NarrowedMode::to_readers_of(read, self.mode_max) })
+        let _mode = NarrowedMode::to_readers_of(read, || group_at(result), self.mode_max);
+        Ok(ResultClaim { _lock, _mode })
     }
 
     fn check_file(

@@ -2,15 +2,21 @@
 
 use std::cell::Cell;
 use std::collections::HashSet;
-use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+
+use compute_base::private_file::directory_of;
+
+use crate::real_paths::RealFile;
 
 /// The extended attribute with the ACL of a file.
 pub const POSIX_ACL: &str = "system.posix_acl_access";
 
 /// The bits of a mode that let the group and all others read.
 pub(crate) const READ_BY_ALL: u32 = 0o044;
+
+/// The bit of a directory whose new entries get its group.
+const SET_GROUP_ID: u32 = 0o2000;
 
 /// While this exists, the widest mode of new files is narrower.
 #[must_use]
@@ -20,14 +26,21 @@ pub struct NarrowedMode<'a> {
 }
 
 impl<'a> NarrowedMode<'a> {
-    /// Removes the rights of the group and of others unless they can read each regular file, as
-    /// `cp` and `gzip` do.
+    /// Removes the rights of the group and of others unless they can read each regular file.
+    /// `group` returns that of the new files.
     pub(crate) fn to_readers_of(
-        sources: impl IntoIterator<Item = Metadata>,
+        sources: impl IntoIterator<Item = RealFile>,
+        group: impl Fn() -> u32,
         mode_max: &'a Cell<u32>,
     ) -> Self {
-        let files = sources.into_iter().filter(Metadata::is_file);
-        let read = files.fold(READ_BY_ALL, |read, file| read & file.mode());
+        let readers = |RealFile { path, metadata }| match metadata.mode() & READ_BY_ALL {
+            read @ (0 | READ_BY_ALL) => read,
+            // With another group, or without the ACL, the same bits would stand for other users.
+            read if metadata.gid() == group() && !has_acl(&path) => read,
+            _ => 0,
+        };
+        let files = sources.into_iter().filter(|it| it.metadata.is_file());
+        let read = files.map(readers).fold(READ_BY_ALL, |all, read| all & read);
         let allowed = 0o700 | read | read >> 1 | read >> 2;
         Self { mode_max, former: mode_max.replace(mode_max.get() & allowed) }
     }
@@ -42,8 +55,18 @@ impl Drop for NarrowedMode<'_> {
 /// Returns whether the mode of a file or a directory, or its ACL, may exclude some user.
 pub fn is_private(path: &Path) -> bool {
     let for_all = if path.is_dir() { 0o011 } else { READ_BY_ALL };
-    path.metadata().is_ok_and(|it| it.mode() & for_all != for_all)
-        || rustix::fs::getxattr(path, POSIX_ACL, &mut [0_u8; 0]).is_ok()
+    path.metadata().is_ok_and(|it| it.mode() & for_all != for_all) || has_acl(path)
+}
+
+fn has_acl(path: &Path) -> bool {
+    rustix::fs::getxattr(path, POSIX_ACL, &mut [0_u8; 0]).is_ok()
+}
+
+/// Returns the group that a new file at `path` gets, also if its directory is new too.
+pub(crate) fn group_at(path: &Path) -> u32 {
+    let directory = existing_part_of(directory_of(path)).and_then(|it| it.metadata().ok());
+    let inherited = directory.filter(|it| it.mode() & SET_GROUP_ID != 0);
+    inherited.map_or_else(|| rustix::process::getegid().as_raw(), |it| it.gid())
 }
 
 /// Returns a private file among `sources`, or a private directory above one, which would not

@@ -16,7 +16,7 @@ from .checking import JobProof
 from .errors import ComputeError, FalseResponse, MapFailed, NodeError
 from .inputs import LOG, InputFile, InputFilter, earlier_results, first_of, list_files
 from .job import Job, arguments, asset_list, hold_assets
-from .new_files import replace_file, result_mode
+from .new_files import Readers, narrow, replace_file
 from .order import CONVERTERS, Order, accept
 from .origins import claimed_place
 from .peer import Guest, Peer
@@ -88,15 +88,18 @@ def run_files(
         if item.target is None or item.proof is None:
             return run_slice(own, guest, item.file, None, True, job)
         item.target.parent.mkdir(parents=True, exist_ok=True)
+        readers = Readers.of(item.file)
         with claimed_place(item.file, item.target, item.proof):
             result = find_result(own, order, item.file, item.target, item.proof) if reuses else None
             if result is None:
                 item.unlink_named()
                 result = run_slice(own, guest, item.file, item.target, True, job)
-                with replace_file(item.proof, result_mode(item.file)) as proof:
+                with replace_file(item.proof, readers) as proof:
                     proof.write(result.proof)
             else:
                 reused.add(item)
+                narrow(item.target, readers)
+                narrow(item.proof, readers)
         if item.named is None:
             return result
         if not item.named.exists():

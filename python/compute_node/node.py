@@ -17,7 +17,7 @@ from .inputs import InputFilter
 from .job import Job, Policy, RunBody, given, query
 from .local import LocalNode
 from .mapping import OUTPUT, run_files
-from .new_files import result_mode
+from .new_files import Readers
 from .order import Order
 from .pages import list_runs, list_statements
 from .peer import Guest, Peer
@@ -293,7 +293,7 @@ class Node:
             can_repeat=False,
         )
         task = json.loads(status)["task"]
-        return Task(self._peer, task, order.having(body.sent()), result_mode(slice))
+        return Task(self._peer, task, order.having(body.sent()), Readers.of(slice))
 
     def task(self, id: str) -> Task:
         """Returns the task with this id. Only the signer and the output can be checked."""

@@ -8,7 +8,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from .inputs import printable
-from .new_files import SHARED, replace_file
+from .new_files import EVERYONE, replace_file
 from .proof import PROOF_BYTES_MAX, InvalidProof, read_proof
 from .sources import digest_of
 
@@ -32,7 +32,7 @@ def claimed_place(file: Path, output: Path, proof: Path) -> Iterator[None]:
             remedy = "choose another `out`, or remove it and its proof"
             raise FileExistsError(f"`{output}` is the result of {source}; {remedy}")
         # The record comes first, so that a killed call leaves no output without one.
-        with replace_file(record, SHARED) as written:
+        with replace_file(record, EVERYONE) as written:
             written.write(own)
     try:
         yield

@@ -16,7 +16,7 @@ from .checking import JobProof
 from .connection import Connection, error_of
 from .errors import FalseResponse, GuestFailed, NodeError, reading_response
 from .job import Job, RunBody, query
-from .new_files import replace_file, result_mode
+from .new_files import Readers, replace_file
 from .order import Order, accept
 from .peer import Guest, Peer
 from .proof import read_proof
@@ -103,7 +103,7 @@ def run_slice(
     order = Order.of(peer, Guest.named(guest), job)
     if root:
         order = order.having({"job.world.asset_names": ["/"]})
-    mode = result_mode(slice)
+    readers = Readers.of(slice)
 
     def attempt() -> Result:
         with connection.open(
@@ -122,7 +122,7 @@ def run_slice(
             # The node leaves out the header if it would be long.
             proof = proof or fetch_proof(connection, headers["Slice-Id"])
             stated = Stated(proof, headers["Slice-Outcome"], headers.get("Slice-Cost"))
-            return receive_result(peer, order.having(body.sent()), stated, response, out, mode)
+            return receive_result(peer, order.having(body.sent()), stated, response, out, readers)
 
     with connection.order() as key:
         result = connection.repeat(attempt)
@@ -146,7 +146,7 @@ def receive_result(
     stated: Stated,
     response: httpx.Response,
     out: FileName | None,
-    mode: int,
+    readers: Readers,
 ) -> Result:
     """Receives and checks the output of a run or a task."""
     with reading_response():
@@ -156,7 +156,7 @@ def receive_result(
     path, content = receive(
         response,
         out if proof.outcome == "done" else None,
-        mode,
+        readers,
         proof.fields["output"]["bytes"],
         lambda output: accept(peer, proof, [order] if order else None, output, cost=stated.cost),
     )
@@ -168,7 +168,7 @@ def receive_result(
 def receive(
     response: httpx.Response,
     out: FileName | None,
-    mode: int,
+    readers: Readers,
     length: int,
     check: Callable[[Source], None],
 ) -> tuple[Path | None, bytes]:
@@ -177,7 +177,7 @@ def receive(
         content = b"".join(read_output(response, length))
         check(content)
         return None, content
-    with replace_file(out, mode) as file:
+    with replace_file(out, readers) as file:
         file.writelines(read_output(response, length))
         file.flush()
         check(file.name)

@@ -16,7 +16,7 @@ from typing import Any
 
 from .errors import ComputeError
 from .job import Job
-from .new_files import create_file, result_mode
+from .new_files import Readers, replace_file
 from .peer import Peer
 from .proof import claim_digest, digest, read_proof
 from .run import Result, run_slice
@@ -80,7 +80,7 @@ class Session:
             if isinstance(file, (str, os.PathLike))
         }
         # Any file can have the content of any other.
-        self._mode = result_mode(*files.values())
+        self._readers = Readers.of(*files.values())
         self._peer = peer
         self._runtime = runtime
         self._job: Job = {**job, "args": runtime["args"], "output": "tree"}
@@ -195,7 +195,7 @@ class Session:
             target = Path(directory, path)
             (target if path.endswith("/") else target.parent).mkdir(parents=True, exist_ok=True)
             if not path.endswith("/"):
-                with create_file(target, self._mode) as file:
+                with replace_file(target, self._readers) as file:
                     file.write(data)
             content, modified = self._modified.get(path, (None, 0))
             if content == data:

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from .new_files import SHARED, replace_file
+from .new_files import NOBODY, Readers, replace_file
 from .sources import FileName, refuse_url
 
 
@@ -27,7 +27,7 @@ class SplitResult:
     """Reasons why the result may differ from that of one run."""
     notes: Sequence[str] = field(default=(), compare=False)
     """Checks that the job has not had, such as a run on a sample."""
-    _mode: int = field(default=SHARED, repr=False, compare=False)
+    _readers: Readers = field(default=NOBODY, repr=False, compare=False)
 
     @property
     def output(self) -> bytes:
@@ -53,7 +53,7 @@ class SplitResult:
             if content is None:
                 continue
             source = content.open("rb") if isinstance(content, Path) else io.BytesIO(content)
-            with source, replace_file(os.fspath(path) + suffix, self._mode) as file:
+            with source, replace_file(os.fspath(path) + suffix, self._readers) as file:
                 shutil.copyfileobj(source, file)
 
 

@@ -18,7 +18,7 @@ from typing import Any
 from .cut import RecordRule
 from .errors import FalseResponse, reading_response
 from .job import Job, RunBody, number, query
-from .new_files import SHARED, create_file, result_mode
+from .new_files import NOBODY, Readers, replace_file
 from .order import Order, accept
 from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
@@ -52,7 +52,7 @@ class SplitRequest:
         name = data if isinstance(data, (str, os.PathLike)) else getattr(data, "name", "")
         suffix = Path(str(name).lower().removesuffix(".gz")).suffix
         self.steps = steps
-        self.mode = result_mode(data)
+        self.readers = Readers.of(data)
         self.records = steps.records
         self.record_lines = steps.record_lines
         if not self.records and self.record_lines is None:
@@ -101,7 +101,7 @@ class SplitRequest:
         accept(peer, proof, self.orders(proof), output, source=self.source, cost=cost)
         said = warn(found.get("warnings", ())), tuple(found.get("notes", ()))
         counts = len(proof.parts), gas_of(proof)
-        return SplitResult(*counts, output, part_outputs, signed, *said, self.mode)
+        return SplitResult(*counts, output, part_outputs, signed, *said, self.readers)
 
     def submit(self, peer: Peer) -> SplitTask:
         status = peer.connection.read(
@@ -125,7 +125,7 @@ class SplitTask(PartsTask):
     def __init__(self, peer: Peer, id: str, request: SplitRequest | None = None) -> None:
         super().__init__(peer, "splits", id)
         self._request = request
-        self._mode = request.mode if request else SHARED
+        self._readers = request.readers if request else NOBODY
 
     def wait(self, *, out: FileName | None = None) -> SplitResult:
         """Waits for the end of the job. A job without a result raises `NodeError`.
@@ -141,7 +141,7 @@ class SplitTask(PartsTask):
         name = os.fspath(out)
         with TemporaryDirectory(prefix=".compute_node-", dir=Path(out).parent) as directory:
             result = self._receive(status, Path(directory))
-            with create_file(Path(directory, "proof"), self._mode) as proof:
+            with replace_file(Path(directory, "proof"), self._readers) as proof:
                 proof.write(result.proof)
             files = {it.name: it.replace(f"{name}.{it.name}") for it in Path(directory).iterdir()}
         return replace(result, _output=files["output"], _part_outputs=files.get("parts"))
@@ -170,7 +170,7 @@ class SplitTask(PartsTask):
         accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
         said = warn(status.get("warnings", ())), tuple(status.get("notes", ()))
         counts = len(proof.parts), gas_of(proof)
-        return SplitResult(*counts, output, parts, signed, *said, self._mode)
+        return SplitResult(*counts, output, parts, signed, *said, self._readers)
 
     def _fetch(self, route: str, length: int, directory: Path | None) -> bytes | Path:
         """Downloads a file, into `directory` if one is given. The caller checks it."""
@@ -178,7 +178,7 @@ class SplitTask(PartsTask):
 
         def attempt() -> bytes | Path:
             with self._connection.open("GET", route) as response:
-                path, content = receive(response, out, self._mode, length, lambda _: None)
+                path, content = receive(response, out, self._readers, length, lambda _: None)
                 return path or content
 
         return self._connection.repeat(attempt)

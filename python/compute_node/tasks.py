@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from .errors import GuestFailed, NodeError, reading_response
-from .new_files import SHARED
+from .new_files import NOBODY, Readers
 from .order import Order
 from .peer import Peer
 from .run import Result, Stated, fetch_proof, receive_result
@@ -55,12 +55,14 @@ class Run:
 class Task:
     """A task of a node. `Node.task` returns it by its id."""
 
-    def __init__(self, peer: Peer, id: str, order: Order | None = None, mode: int = SHARED) -> None:
+    def __init__(
+        self, peer: Peer, id: str, order: Order | None = None, readers: Readers = NOBODY
+    ) -> None:
         self.id = quote(id, safe="")
         self._peer = peer
         self._connection = peer.connection
         self._order = order
-        self._mode = mode
+        self._readers = readers
 
     def __repr__(self) -> str:
         return f"Task({self.id!r})"
@@ -77,7 +79,7 @@ class Task:
         """Submits a failed task once more, also with other limits, and returns the new one."""
         order = None if self._order is None else retried(self._peer, self._order, gas)
         new = resubmit(self._peer, f"/v1/slices/{self.id}", gas, timeout)
-        return Task(self._peer, new, order, self._mode)
+        return Task(self._peer, new, order, self._readers)
 
     def events(self) -> Iterator[dict[str, Any]]:
         """Yields the status at each change, up to the end of the task."""
@@ -125,7 +127,7 @@ class Task:
 
         def attempt() -> Result:
             with self._connection.open("GET", f"/v1/runs/{self.id}/output") as response:
-                return receive_result(self._peer, self._order, stated, response, out, self._mode)
+                return receive_result(self._peer, self._order, stated, response, out, self._readers)
 
         return replace(self._connection.repeat(attempt), _slice_id=self.id, cost=None)
 

@@ -11,7 +11,7 @@ from typing import cast
 
 from .errors import reading_response
 from .job import Job, Policy, given, parameters
-from .new_files import SHARED, replace_file, result_mode
+from .new_files import NOBODY, Readers, replace_file
 from .order import Order, accept
 from .parts_task import PartsTask, unchanged
 from .peer import Guest, Peer
@@ -44,7 +44,7 @@ class VideoOrder:
     split: Order
     """The first job. Its signed output is the plan of the others."""
     source: Source
-    mode: int
+    readers: Readers
 
     def jobs(self, peer: Peer, proof: VideoProof) -> list[Order]:
         planned = [
@@ -63,7 +63,7 @@ def convert(peer: Peer, source: Source, to: str, policy: Policy | None = None) -
         status = peer.connection.read(
             "POST", "/v1/videos", params=params, body=upload.open, can_repeat=False
         )
-        order = VideoOrder(split.having({"job.input": upload.digest()}), kept, result_mode(source))
+        order = VideoOrder(split.having({"job.input": upload.digest()}), kept, Readers.of(source))
         video = Video(peer, json.loads(status)["video"], order)
         weakref.finalize(order, copies.pop_all().close)
         return video
@@ -95,18 +95,18 @@ class Video(PartsTask):
         order = self._order
         orders = order.jobs(self._peer, proof) if order else None
         source = unchanged(order.source, order.split.fields["job.input"]) if order else None
-        mode = order.mode if order else SHARED
+        readers = order.readers if order else NOBODY
 
         def check(output: Source) -> None:
             accept(self._peer, proof, orders, output, source=source, cost=status.get("cost"))
 
         def attempt() -> NewVideo:
             with self._connection.open("GET", f"/v1/runs/{self.id}/output") as response:
-                path, content = receive(response, out, mode, proof.output_bytes, check)
+                path, content = receive(response, out, readers, proof.output_bytes, check)
                 return NewVideo(proof.frames, status.get("notes", []), path, signed, content)
 
         video = self._connection.repeat(attempt)
         if video.path is not None:
-            with replace_file(f"{video.path}.proof", mode) as file:
+            with replace_file(f"{video.path}.proof", readers) as file:
                 file.write(signed)
         return video

@@ -11,6 +11,7 @@ from pathlib import Path
 from support import PROGRAM, ROOT, NodeTest
 
 from compute_node.distributed import map_files
+from compute_node.new_files import Readers
 from compute_node.sessions import Session
 
 TEXT = ROOT / "rustfmt.toml"
@@ -31,6 +32,24 @@ class PrivacyTest(NodeTest):
 
     def test_map(self) -> None:
         self.assert_modes(lambda file, out: self.node.map("echo", [file], out=out))
+
+    def test_a_repeat_narrows_a_result_and_never_widens_it(self) -> None:
+        def write(file: Path, out: Path) -> None:
+            mode = file.stat().st_mode
+            for each in 0o644, mode:
+                file.chmod(each)
+                self.node.map("echo", [file], out=out)
+            self.node.run("echo", b"public", out=out / f"{file.name}.output")
+
+        self.assert_modes(write)
+
+    def test_an_unknown_input_counts_as_private(self) -> None:
+        result = self.node.task(self.node.submit("echo", b"public").id).wait(out=self.here / "out")
+        self.assertEqual(result.path.stat().st_mode & 0o777, 0o600)
+
+    def test_the_rights_of_a_group_pass_only_to_that_group(self) -> None:
+        self.assertEqual(Readers(0o040, os.getegid()).mode_in(self.here), 0o660)
+        self.assertEqual(Readers(0o040, os.getegid() + 1).mode_in(self.here), 0o600)
 
     def test_map_files(self) -> None:
         def write(file: Path, out: Path) -> None:

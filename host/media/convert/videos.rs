@@ -169,7 +169,7 @@ impl VideoCommand<'_> {
         };
         let bar = &self.bar;
         let concatenated = self.converter.convert(order, &|event| bar.show(event)).await?;
-        let narrowed = origin.narrow();
+        let narrowed = origin.narrow(&video.path);
         let new = self.new_files.begin(&video.path)?;
         drop(narrowed);
         let mut to = BufWriter::new(new.as_file());

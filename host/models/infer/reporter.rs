@@ -135,7 +135,7 @@ impl<'a> InferReporter<'a> {
             }
         };
         if self.args.proof {
-            let (proof, _narrowed) = (ResultLayout::named(&path).proof(), origin.narrow());
+            let (proof, _narrowed) = (ResultLayout::named(&path).proof(), origin.narrow(&path));
             self.new_files.write(&proof, &run.result.proof.to_bytes())?;
         }
         Ok((path, claimed.bytes, was_there))

@@ -10,7 +10,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
-from ..new_files import result_mode
+from ..new_files import Readers, narrow
 from .storage import Folder
 
 RECORD_BYTES_MAX = 16 << 20
@@ -86,7 +86,7 @@ class StoredResult:
             self.download(Path(scratch, "files", Path(self.name).name))
             with tarfile.open(Path(scratch, "archive"), "w") as archive:
                 archive.add(Path(scratch, "files"), ".")
-            Path(scratch, "archive").chmod(result_mode(*Path(scratch, "files").rglob("*")))
+            narrow(Path(scratch, "archive"), Readers.of(*Path(scratch, "files").rglob("*")))
             self.out.put(Path(scratch, "archive"), name)
         return name
 

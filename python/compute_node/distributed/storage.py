@@ -12,7 +12,7 @@ from typing import Any
 
 import fsspec  # type: ignore[import-untyped]
 
-from ..new_files import replace_file, result_mode
+from ..new_files import Readers, narrow, replace_file
 from ..sources import FileName, digest_of
 
 BLOCK_BYTES = 8 << 20
@@ -57,7 +57,7 @@ class Folder:
         file.parent.mkdir(parents=True, exist_ok=True)
         self.fs.get_file(self.path(name), str(file))
         if self.is_local:
-            file.chmod(result_mode(self.path(name)))
+            narrow(file, Readers.of(self.path(name)))
 
     def put(self, file: Path, name: str) -> str:
         """Writes an object whole or not at all. Returns its ETag, if the store has sent it."""
@@ -68,7 +68,7 @@ class Folder:
                 for directory, _, _ in os.walk(path, topdown=False):
                     os.rmdir(directory)
             Path(path).parent.mkdir(parents=True, exist_ok=True)
-            with file.open("rb") as source, replace_file(path, result_mode(file)) as target:
+            with file.open("rb") as source, replace_file(path, Readers.of(file)) as target:
                 shutil.copyfileobj(source, target)
         elif "s3" in self.fs.protocol and file.stat().st_size <= PIPED_BYTES_MAX:
             kind, _ = mimetypes.guess_type(file)

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
 use std::path::Path;
 use std::process::Command;
 
@@ -193,5 +193,25 @@ fn a_result_has_no_readers_that_its_input_lacks() {
             assert_eq!(found, [mode].into(), "{command}");
         }
         fs::remove_dir_all(here.path("out")).unwrap();
+    }
+}
+
+#[test]
+fn a_result_is_closed_to_another_group_than_that_of_its_input() {
+    if !require("root") {
+        return;
+    }
+    let here = with_files("");
+    let input = here.file("payroll.csv", "secret");
+    let shared = here.file("shared/.keep", "").with_file_name("");
+    for (path, mode) in [(&input, 0o640), (&shared, 0o2775)] {
+        chown(path, None, Some(54_321)).unwrap();
+        fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    }
+    for (out, mode) in [("out", 0o600), ("shared/new", 0o640)] {
+        let words = ["run", "copy.wat", "payroll.csv", "--out", out];
+        assert_eq!(Ran::of(here.command_after("umask 022", words)).code, 0);
+        let result = here.path(out).join("payroll.csv.output");
+        assert_eq!(result.metadata().unwrap().mode() & 0o777, mode, "{out}");
     }
 }
