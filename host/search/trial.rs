@@ -22,7 +22,8 @@ pub struct ProbedRun {
 pub struct ProbedTrial {
     pub status: InputStatus,
     pub kind: Option<FindingKind>,
-    /// Whether it has the results of the reviewed builds, or is an accepted finding, whose name pins its results.
+    /// Whether it has the results of the reviewed builds, or is an accepted finding, whose name
+    /// pins its results.
     pub is_reviewed: bool,
     pub tally: InputTally,
     /// The logs of the guests that have not succeeded.
