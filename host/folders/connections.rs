@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use compute_base::private_file;
 
-use crate::databases::is_locked;
+use crate::databases::{is_database, is_locked};
+use crate::file_tree::walk;
 
 /// The `libc` crate lacks this command of `fcntl`.
 const F_SETSIG: libc::c_int = 10;
@@ -64,6 +65,20 @@ impl ClosedDatabase {
         // SAFETY: the descriptor is open, and the command takes no argument.
         unsafe { libc::fcntl(self.file.as_raw_fd(), libc::F_GETLEASE) != libc::F_WRLCK }
     }
+}
+
+/// Fails while a program has the database at `path` open, or any database below it.
+pub fn check_closed(path: &Path) -> io::Result<()> {
+    let mut pauses = &PAUSES[..];
+    let mut checked = Ok(());
+    // A directory that cannot be read can still be replaced.
+    let _ = walk(path, &mut |path, found| {
+        if checked.is_ok() && found.is_file() && is_database(path) {
+            checked = ClosedDatabase::hold(path, &mut pauses).map(drop);
+        }
+        Ok(())
+    });
+    checked
 }
 
 /// A network file system may refuse each lease, with the error that means an open file.

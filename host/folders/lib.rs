@@ -33,6 +33,7 @@ mod history;
 mod versions;
 mod retention;
 mod connections;
+mod unit_move;
 mod merge;
 mod late;
 mod restore;
@@ -40,6 +41,7 @@ mod restore;
 use compute_base::{self as base, digest, storage};
 
 pub use self::catalog::FolderCatalog;
+pub use self::connections::check_closed;
 pub use self::copies::{InboxCopies, KEPT, VERSIONS};
 pub use self::error::{ExtractError, ExtractResult};
 pub use self::history::{
@@ -55,6 +57,7 @@ pub use self::restore::restore;
 pub use self::retention::FolderRetention;
 pub use self::scan::{FolderScan, ScanNote};
 pub use self::span::IncrementSpan;
+pub use self::unit_move::displace_unit;
 
 #[cfg(test)]
 mod tests;

@@ -2,7 +2,6 @@
 //! and nothing is destroyed that the history cannot restore.
 
 mod kept;
-mod unit_move;
 mod databases;
 
 use std::collections::{BTreeSet, HashMap, HashSet};

@@ -5,9 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use compute_folders::KEPT;
 use compute_folders::attributes::PrivateAccess;
+use compute_folders::databases::files_of;
 use compute_folders::rules::{check_replaceable, is_of_node};
+use compute_folders::{KEPT, check_closed, displace_unit};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::STAGING;
@@ -120,22 +121,27 @@ impl InboxPlace<'_> {
         }
     }
 
-    /// Moves `new` here. Its `name` is on disk after a flush of the directory.
+    /// Moves `new` here. Its `name` is on disk after a flush of the directory. With `is_unit`, the
+    /// journals beside that name are kept too, because they belong to the former database.
     pub fn fill(
         &self,
         name: &str,
         new: &Path,
+        is_unit: bool,
         mut reservation: InboxReservation<'_>,
         now_ms: u64,
     ) -> anyhow::Result<()> {
         let path = self.directory.join(name);
         let context = || format!("cannot create `{}/{name}`", self.peer);
-        if if_exists(fs::symlink_metadata(&path))?.is_none() {
+        let has_journal = || files_of(&path).iter().any(|it| it.symlink_metadata().is_ok());
+        if if_exists(fs::symlink_metadata(&path))?.is_none() && !(is_unit && has_journal()) {
             rename_new(new, &path).with_context(context)?;
             reservation.commit();
         } else if TreeLikeness::of(new, &path) != TreeLikeness::Identical {
+            check_closed(&path).with_context(context)?;
             let KeptDirectory { directory: kept, path: of_kept } =
                 self.create_kept(&mut reservation, now_ms)?;
+            let replace = if is_unit { replace_unit } else { replace };
             if let Err(error) = replace(new, &path, &kept.join(name)) {
                 self.remove_unused(&of_kept);
                 return Err(error).with_context(context);
@@ -163,6 +169,11 @@ fn replace(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
     fs::rename(kept, new)?;
     fs::rename(path, kept)?;
     rename_new(new, path)
+}
+
+fn replace_unit(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
+    displace_unit(path, kept)?;
+    if path.is_dir() { replace(new, path, kept) } else { rename_new(new, path) }
 }
 
 fn subdirectory(above: &PinnedDirectory, name: &str, mode: u32) -> anyhow::Result<PinnedDirectory> {

@@ -15,7 +15,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 
-use super::unit_move::{is_file_or_link, move_unit, reserve_name};
 use super::{EntryPlace, FolderMerge, KeptFile, StagedChange, Stages, split};
 use crate::connections::ClosedDatabase;
 use crate::databases::{DATABASE, SHARED_INDEX, SLOTS, database_of, files_of, is_database};
@@ -27,6 +26,7 @@ use crate::history::{DatabaseVersion, IncrementEntry};
 use crate::manifest::{EntryChange, FolderEntry, FolderItem};
 use crate::rules::check_replaceable;
 use crate::stamp::WriteStamp;
+use crate::unit_move::{is_file_or_link, move_unit, reserve_name};
 
 const UNPAIRED: &str = "a database appears only with its journal of the same moment, and one of \
     them is not here; send the folder again";

@@ -112,6 +112,37 @@ fn the_sender_learns_of_content_that_is_lost_during_a_wait() {
 }
 
 #[test]
+fn a_database_that_is_sent_whole_meets_no_former_journal() {
+    let pair = FolderPair::new("");
+    let send = |what: &str| {
+        pair.alice.succeeds(&format!("send --files {what}"));
+        pair.alice.run("flush").stderr
+    };
+    pair.write_database(1);
+    send("field/db field");
+    pair.bob.here.file("in/alice/db-wal", "rows of the receiver");
+    let copies = ["in/alice/db", "in/alice/field/db"].map(|it| pair.bob.here.path(it));
+    let viewers = copies.each_ref().map(|it| File::open(it).unwrap());
+    pair.write_database(2);
+    assert!(send("field/db field").contains("inbox"));
+    let sent = fs::read(pair.alice.here.path("field/db")).unwrap();
+    let has_arrived = |copy| fs::read(copy).is_ok_and(|found| found == sent);
+    assert!(!copies.iter().any(has_arrived));
+    drop(viewers);
+    wait_until("a retry", || copies.iter().all(has_arrived));
+    assert_eq!(pair.bob.names_at("in/alice"), ["db", "field"]);
+    let kept = pair.bob.names_at("in/.kept/alice");
+    let names = |kept| pair.bob.names_at(&format!("in/.kept/alice/{kept}"));
+    assert!(kept.iter().map(names).any(|it| it == ["db", "db-wal"]));
+
+    pair.write("db-wal", "rows of the sender");
+    send("field/db-wal");
+    pair.write_database(3);
+    send("field/db");
+    assert_eq!(pair.bob.text_at("in/alice/db-wal"), "rows of the sender");
+}
+
+#[test]
 fn a_database_waits_for_the_pool_of_another_user() {
     const USER: u32 = 54_321;
     if !require("root") {

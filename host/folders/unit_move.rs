@@ -6,13 +6,21 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use crate::connections::{ClosedDatabase, IS_OPEN};
-use crate::databases::{DATABASE, SLOTS};
+use crate::connections::{ClosedDatabase, IS_OPEN, PAUSES};
+use crate::databases::{DATABASE, SLOTS, files_of};
 use crate::file_tree::rename_new;
 use crate::storage::if_exists;
 
 pub fn is_file_or_link(path: &Path) -> bool {
     path.symlink_metadata().is_ok_and(|found| !found.is_dir())
+}
+
+/// Moves the database at `from` and its companions, as far as they exist. A folder there stays.
+pub fn displace_unit(from: &Path, to: &Path) -> io::Result<()> {
+    let held = ClosedDatabase::hold(from, &mut &PAUSES[..])?;
+    move_unit(&files_of(from), &files_of(to), held)?;
+    drop(fs::remove_dir(from));
+    Ok(())
 }
 
 /// Moves a unit, and leaves an empty directory at the name of its database. Its companions are
