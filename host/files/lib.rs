@@ -7,6 +7,7 @@
 mod made_files;
 /// Notes about files in a directory that a command skips.
 pub mod left_out;
+mod real_paths;
 pub mod privacy;
 pub mod git;
 pub mod output_directory;
@@ -27,7 +28,6 @@ pub mod tree;
 pub mod project;
 /// Options of a job.
 pub mod job_inputs;
-mod real_paths;
 /// Files that a command creates.
 mod used_files;
 mod origins;

@@ -23,7 +23,7 @@ pub struct JobMark {
     guests: Digest,
 }
 
-/// What the names of the accepted findings say about the jobs since the last review.
+/// The job since the last review that the names of the accepted findings point to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum AcceptedJob {
     None,
