@@ -67,14 +67,14 @@ impl ClosedDatabase {
     }
 }
 
-/// Fails while a program has the database at `path` open, or any database below it.
-pub fn check_closed(path: &Path) -> io::Result<()> {
+/// Returns whether `path` is a database, or has one below it. Fails while a program has one open.
+pub fn check_closed(path: &Path) -> io::Result<bool> {
     let mut pauses = &PAUSES[..];
-    let mut checked = Ok(());
+    let mut checked = Ok(false);
     // A directory that cannot be read can still be replaced.
     let _ = walk(path, &mut |path, found| {
         if checked.is_ok() && found.is_file() && is_database(path) {
-            checked = ClosedDatabase::hold(path, &mut pauses).map(drop);
+            checked = ClosedDatabase::hold(path, &mut pauses).map(|_| true);
         }
         Ok(())
     });

@@ -57,7 +57,7 @@ pub use self::restore::restore;
 pub use self::retention::FolderRetention;
 pub use self::scan::{FolderScan, ScanNote};
 pub use self::span::IncrementSpan;
-pub use self::unit_move::displace_unit;
+pub use self::unit_move::{displace_unit, replace_closed};
 
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,12 @@
 //! Moves a database with its companions, while programs may open it and the node may be killed.
 
-use std::fs;
+use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use crate::connections::{ClosedDatabase, IS_OPEN, PAUSES};
+use crate::connections::{ClosedDatabase, IS_OPEN, PAUSES, check_closed};
 use crate::databases::{DATABASE, SLOTS, files_of};
 use crate::file_tree::rename_new;
 use crate::storage::if_exists;
@@ -52,23 +52,49 @@ fn move_database(from: &Path, to: &Path, held: Option<ClosedDatabase>) -> io::Re
     if !is_file_or_link(from) {
         return reserve_name(from);
     }
-    swap_with_directory(from, to)?;
+    swap_with_placeholder(from, to)?;
     if held.as_ref().is_some_and(ClosedDatabase::is_wanted) {
-        exchange(to, from).or_else(|_| fs::remove_dir(from).and_then(|()| rename_new(to, from)))?;
-        drop(fs::remove_dir(to));
+        replace_placeholder(to, from)?;
         return Err(io::Error::other(IS_OPEN));
     }
     Ok(())
 }
 
-fn swap_with_directory(file: &Path, to: &Path) -> io::Result<()> {
-    fs::create_dir(to)?;
-    exchange(file, to).or_else(|_| {
+/// Moves the database or the folder at `path` to `kept`, and `new` to `path`. Changes nothing if a
+/// program has opened one of the former databases, which none can do after the first move.
+pub fn replace_closed(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
+    swap_with_placeholder(path, kept)?;
+    let closed = check_closed(kept);
+    replace_placeholder(if closed.is_ok() { new } else { kept }, path)?;
+    closed.map(drop)
+}
+
+/// Leaves an empty file for a folder, and an empty directory for a file. No program can then
+/// create a database under a former name.
+fn swap_with_placeholder(from: &Path, to: &Path) -> io::Result<()> {
+    let is_folder = !is_file_or_link(from);
+    match is_folder {
+        true => drop(File::create_new(to)?),
+        false => fs::create_dir(to)?,
+    }
+    exchange(from, to).or_else(|_| {
         // NFS and some drivers of USB drives cannot exchange.
-        fs::remove_dir(to)?;
-        fs::rename(file, to)?;
-        reserve_name(file)
+        remove_placeholder(to)?;
+        fs::rename(from, to)?;
+        if is_folder { File::create_new(from).map(drop) } else { reserve_name(from) }
     })
+}
+
+fn replace_placeholder(from: &Path, placeholder: &Path) -> io::Result<()> {
+    if exchange(from, placeholder).is_err() {
+        return remove_placeholder(placeholder).and_then(|()| rename_new(from, placeholder));
+    }
+    drop(remove_placeholder(from));
+    Ok(())
+}
+
+fn remove_placeholder(path: &Path) -> io::Result<()> {
+    if is_file_or_link(path) { fs::remove_file(path) } else { fs::remove_dir(path) }
 }
 
 fn exchange(one: &Path, other: &Path) -> io::Result<()> {

@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail, ensure};
 use compute_folders::attributes::PrivateAccess;
 use compute_folders::databases::files_of;
 use compute_folders::rules::{check_replaceable, is_of_node};
-use compute_folders::{KEPT, check_closed, displace_unit};
+use compute_folders::{KEPT, check_closed, displace_unit, replace_closed};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::STAGING;
@@ -138,7 +138,6 @@ impl InboxPlace<'_> {
             rename_new(new, &path).with_context(context)?;
             reservation.commit();
         } else if TreeLikeness::of(new, &path) != TreeLikeness::Identical {
-            check_closed(&path).with_context(context)?;
             let KeptDirectory { directory: kept, path: of_kept } =
                 self.create_kept(&mut reservation, now_ms)?;
             let replace = if is_unit { replace_unit } else { replace };
@@ -161,6 +160,9 @@ pub fn kept_prefix(unix_ms: u64) -> String {
 /// Moves `path` to `kept`, and `new` to `path`. The former file is never among the temporary ones,
 /// which are removed after a crash.
 fn replace(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
+    if check_closed(path)? {
+        return replace_closed(new, path, kept);
+    }
     fs::rename(new, kept)?;
     if renameat_with(CWD, kept, CWD, path, RenameFlags::EXCHANGE).is_ok() {
         return Ok(());

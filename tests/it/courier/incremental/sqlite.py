@@ -20,6 +20,7 @@ import subprocess
 import sys
 import time
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 NODE, SEED, ROUNDS = sys.argv[1], int(sys.argv[2]), int(sys.argv[3])
@@ -225,15 +226,23 @@ def import_slowly(has_begun):
     return importing
 
 
-def kept_directories():
-    return {Path(top, COPY.name) for top, directories, _ in os.walk("in/.kept") if COPY.name in directories}
+def has_kept(name, is_directory):
+    """Returns whether `.kept` has the placeholder that is about to take this name."""
+    return any(name in (directories if is_directory else files) for _, directories, files in os.walk("in/.kept"))
+
+
+def export_whole(sent, version):
+    with closing(sqlite3.connect("whole/sent.db", isolation_level=None)) as database:
+        database.execute(f"pragma user_version = {version}")
+    succeed("laptop", "courier", "send", "--files", *sent)
+    succeed("laptop", "courier", "export", "stick")
 
 
 print("opened just before the exchange", flush=True)
 play("truncate", "nothing")
 export_change("passive")
 former = snapshot(COPY)
-importing = import_slowly(kept_directories)
+importing = import_slowly(lambda: has_kept(COPY.name, True))
 with closing(sqlite3.connect(COPY, isolation_level=None)) as late:
     said = importing.communicate()[1]
     check_waiting(subprocess.CompletedProcess([], importing.returncode, stderr=said), former)
@@ -246,6 +255,22 @@ importing = import_slowly(lambda: not COPY.is_file())
 creator = subprocess.run([sys.executable, "-c", CRASHING_WRITER, COPY, "none"], capture_output=True, text=True)
 assert "unable to open" in creator.stderr, creator
 assert importing.wait() == 0 and snapshot(COPY) == snapshot(SOURCE)
+
+print("sent whole, and opened just before the exchange", flush=True)
+Path("whole").mkdir()
+Path("sent.db-journal").touch()
+for sent, copy in (["whole"], "whole/sent.db"), (["whole/sent.db", "sent.db-journal"], "sent.db"):
+    name, copy = Path(sent[0]).name, Path("in/laptop", copy)
+    export_whole(sent, 1)
+    succeed("office", "courier", "import", "stick")
+    former = copy.read_bytes()
+    export_whole(sent[:1], 2)
+    importing = import_slowly(partial(has_kept, name, name == copy.name))
+    with closing(sqlite3.connect(copy)):
+        assert "has opened the database" in importing.communicate()[1]
+    assert copy.read_bytes() == former
+    succeed("office", "courier", "import", "stick")
+    assert copy.read_bytes() == Path("whole/sent.db").read_bytes()
 
 # Not each architecture has the calls with a `?`.
 CALLS = ["?rename,?renameat", "renameat2", "linkat", "?unlink,unlinkat"]
