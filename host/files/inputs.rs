@@ -37,6 +37,8 @@ pub struct InputFile {
     pub below: PathBuf,
     /// The name under which a runtime's script sees it: the base name, or `slice` for a pipe.
     pub guest_name: String,
+    /// Whether the command names the file itself, rather than a directory above it.
+    pub is_named: bool,
 }
 
 /// The options that leave files out.
@@ -93,7 +95,8 @@ impl InputFile {
 
     /// Does the same for a file that need not exist.
     pub fn regular(source: &Path) -> Self {
-        Self::new(source.to_owned(), source.file_name().unwrap_or_default().into())
+        let below = source.file_name().unwrap_or_default().into();
+        Self { is_named: true, ..Self::new(source.to_owned(), below) }
     }
 
     fn new(source: PathBuf, below: PathBuf) -> Self {
@@ -102,7 +105,7 @@ impl InputFile {
         let mut ends = name.char_indices().map(|(start, _)| &name[start..]);
         let guest_name =
             ends.find(|end| is_file_name(end)).unwrap_or(DEFAULT_INPUT_NAME).to_owned();
-        Self { source, below, guest_name }
+        Self { source, below, guest_name, is_named: false }
     }
 
     /// Returns the guest's name for the parts of a cut, which are not compressed.
@@ -113,6 +116,11 @@ impl InputFile {
 
     pub(crate) fn is_regular(&self) -> bool {
         self.source != Path::new("-") && self.source.is_file()
+    }
+
+    /// Returns the directory in which a search has found the file.
+    pub fn named_directory(&self) -> Option<&Path> {
+        (!self.is_named).then(|| self.top())
     }
 
     /// Returns the directory in which `below` begins.

@@ -3,6 +3,7 @@
 //! itself, [`NewFiles::replace_only`] decides by its kind instead.
 
 use std::cell::{Cell, RefCell};
+use std::collections::HashSet;
 use std::fs::{self, DirBuilder, File, FileType, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _};
@@ -48,6 +49,7 @@ pub struct NewFiles {
     time_s: u64,
     /// The widest mode of a file or a new directory. The claim of a result narrows it.
     mode_max: Cell<u32>,
+    named_directories: HashSet<PathBuf>,
 }
 
 /// Content of a new file or directory.
@@ -86,7 +88,16 @@ impl NewFiles {
             remedy,
             time_s: UNSET_S,
             mode_max: Cell::new(0o777),
+            named_directories: HashSet::new(),
         }
+    }
+
+    /// Sets the directories of inputs that the user has named. These and the directories below
+    /// them [narrow](ResultOrigin::narrow) the results of their files.
+    #[must_use]
+    pub fn below<'a>(mut self, named: impl IntoIterator<Item = &'a Path>) -> Self {
+        self.named_directories.extend(named.into_iter().map(Path::to_owned));
+        self
     }
 
     /// Sets the time of the entries in the archives, in seconds since 1970.
@@ -125,7 +136,8 @@ impl NewFiles {
 
     /// Returns the origin of a result of these files or directories.
     pub fn origin<'a>(&'a self, sources: impl IntoIterator<Item = &'a Path>) -> ResultOrigin<'a> {
-        ResultOrigin::new(&self.made, &self.real, &self.mode_max, Vec::from_iter(sources))
+        let Self { made, real, mode_max, named_directories, .. } = self;
+        ResultOrigin::new(made, real, mode_max, named_directories, Vec::from_iter(sources))
     }
 
     /// Writes a file, so that no reader sees a part of it.

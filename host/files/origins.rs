@@ -5,8 +5,10 @@
 //! the whole project, or its content. A result of unknown origin belongs to any input.
 
 use std::cell::Cell;
+use std::collections::HashSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::bail;
 use compute_base::digest::Digest;
@@ -27,6 +29,7 @@ pub struct ResultOrigin<'a> {
     made: &'a MadeFiles,
     real: &'a RealPaths,
     mode_max: &'a Cell<u32>,
+    named_directories: &'a HashSet<PathBuf>,
     /// One path, or all those of a result that joins several.
     sources: Vec<&'a Path>,
     /// Distinguishes the results of one path.
@@ -61,9 +64,10 @@ impl<'a> ResultOrigin<'a> {
         made: &'a MadeFiles,
         real: &'a RealPaths,
         mode_max: &'a Cell<u32>,
+        named_directories: &'a HashSet<PathBuf>,
         sources: Vec<&'a Path>,
     ) -> Self {
-        Self { made, real, mode_max, sources, args: &[], files: &[] }
+        Self { made, real, mode_max, named_directories, sources, args: &[], files: &[] }
     }
 
     #[must_use]
@@ -79,8 +83,26 @@ impl<'a> ResultOrigin<'a> {
 
     /// Closes new files beside `result` to the group, or to others, if they cannot read an input.
     pub fn narrow(&self, result: &Path) -> NarrowedMode<'a> {
-        let files = self.sources.iter().filter_map(|it| self.real.file(it));
-        NarrowedMode::to_readers_of(files, || group_at(result), self.mode_max)
+        self.narrow_to(self.sources.iter().filter_map(|it| self.real.file(it)), result)
+    }
+
+    /// `files` are the resolved sources.
+    fn narrow_to(
+        &self,
+        files: impl IntoIterator<Item = RealFile>,
+        result: &Path,
+    ) -> NarrowedMode<'a> {
+        let directories = self.sources.iter().flat_map(|it| self.directories_to(it));
+        let sources = files.into_iter().map(Arc::new).chain(directories);
+        NarrowedMode::to_readers_of(sources, || group_at(result), self.mode_max)
+    }
+
+    /// Returns the directories between `source` and the named one that has it, and that one too.
+    fn directories_to(&self, source: &Path) -> impl Iterator<Item = Arc<RealFile>> {
+        let above = source.ancestors().enumerate();
+        let named = above.filter(|(_, directory)| self.named_directories.contains(*directory));
+        let count = named.last().map_or(0, |(levels, _)| levels);
+        source.ancestors().take(count).filter_map(|entry| self.real.directory_of(entry).ok())
     }
 
     /// Fails if the file at `result` belongs to another input.
@@ -128,8 +150,7 @@ impl<'a> ResultOrigin<'a> {
         let marks = facts.iter().map(|fact| fact.mark(new)).filter(|mark| !is_recorded(mark));
         // If this fails, the origin stays unknown.
         let _ = self.made.add_all(marks.chain(self.files.iter().copied()).collect());
-        let _mode = NarrowedMode::to_readers_of(read, || group_at(result), self.mode_max);
-        Ok(ResultClaim { _lock, _mode })
+        Ok(ResultClaim { _lock, _mode: self.narrow_to(read, result) })
     }
 
     fn check_file(

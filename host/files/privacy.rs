@@ -2,8 +2,10 @@
 
 use std::cell::Cell;
 use std::collections::HashSet;
+use std::fs::Metadata;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use compute_base::private_file::directory_of;
 
@@ -26,21 +28,20 @@ pub struct NarrowedMode<'a> {
 }
 
 impl<'a> NarrowedMode<'a> {
-    /// Removes the rights of the group and of others unless they can read each regular file.
+    /// Removes the rights of the group and of others unless they can read each of the `sources`.
     /// `group` returns that of the new files.
     pub(crate) fn to_readers_of(
-        sources: impl IntoIterator<Item = RealFile>,
+        sources: impl IntoIterator<Item = Arc<RealFile>>,
         group: impl Fn() -> u32,
         mode_max: &'a Cell<u32>,
     ) -> Self {
-        let readers = |RealFile { path, metadata }| match metadata.mode() & READ_BY_ALL {
+        let readers = |source: Arc<RealFile>| match read_bits(&source.metadata) {
             read @ (0 | READ_BY_ALL) => read,
             // With another group, or without the ACL, the same bits would stand for other users.
-            read if metadata.gid() == group() && !has_acl(&path) => read,
+            read if source.metadata.gid() == group() && !has_acl(&source.path) => read,
             _ => 0,
         };
-        let files = sources.into_iter().filter(|it| it.metadata.is_file());
-        let read = files.map(readers).fold(READ_BY_ALL, |all, read| all & read);
+        let read = sources.into_iter().map(readers).fold(READ_BY_ALL, |all, read| all & read);
         let allowed = 0o700 | read | read >> 1 | read >> 2;
         Self { mode_max, former: mode_max.replace(mode_max.get() & allowed) }
     }
@@ -49,6 +50,18 @@ impl<'a> NarrowedMode<'a> {
 impl Drop for NarrowedMode<'_> {
     fn drop(&mut self) {
         self.mode_max.set(self.former);
+    }
+}
+
+/// Returns the bits of [`READ_BY_ALL`] that a source has. The mode of a pipe says nothing.
+fn read_bits(source: &Metadata) -> u32 {
+    let read = source.mode() & READ_BY_ALL;
+    if source.is_dir() {
+        read & source.mode() << 2
+    } else if source.is_file() {
+        read
+    } else {
+        READ_BY_ALL
     }
 }
 

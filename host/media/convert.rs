@@ -94,7 +94,8 @@ pub fn convert(args: &ConvertArgs, session: &Session) -> anyhow::Result<ExitStat
     }
     let read = files.iter().map(PathBuf::as_path);
     let new_files =
-        NewFiles::new(session.made_files(), read, "choose another directory with --out");
+        NewFiles::new(session.made_files(), read, "choose another directory with --out")
+            .below(paths.iter().map(PathBuf::as_path));
     match to_stdout {
         true => args.check_stdout(&files)?,
         false => {

@@ -147,7 +147,8 @@ pub fn infer(args: &InferArgs, session: &Session) -> anyhow::Result<ExitStatus> 
     let places = places.transpose()?;
     let read = files.iter().chain(model.assets.iter().map(|(_, path)| path)).map(PathBuf::as_path);
     let new_files =
-        NewFiles::new(session.made_files(), read, "choose another directory with --out");
+        NewFiles::new(session.made_files(), read, "choose another directory with --out")
+            .below(found.iter().filter_map(InputFile::named_directory));
     let mut reporter = InferReporter::new(args, files.len(), places, new_files, &model);
     reporter.check_places(&files)?;
     let mut inputs = batch_files(&files, session.node.config()?.slice_bytes_max, &mut spool)?;

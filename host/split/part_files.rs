@@ -1,9 +1,9 @@
 //! Files of a job of many parts until it is finished: the slices of the parts that run, and the
 //! outputs of those that are done.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, BufWriter, Read, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,7 +35,7 @@ impl PartFiles {
         let directory = Self::directory(parent, job);
         let files = Self { directory, bytes: Arc::default() };
         let open = || {
-            fs::create_dir_all(&files.directory)?;
+            create_private(&files.directory)?;
             files.separate()?;
             fs::read_dir(&files.directory)?.map(|file| Ok(file?.metadata()?.len())).sum()
         };
@@ -54,7 +54,7 @@ impl PartFiles {
             if let Some(lock) = if_exists(lock_if_current(&directory))?.flatten() {
                 return io::Result::Ok(lock);
             }
-            fs::create_dir_all(&directory)?;
+            create_private(&directory)?;
         };
         blocking(lock).await?.context(context)
     }
@@ -199,6 +199,11 @@ fn lock_if_current(directory: &Path) -> io::Result<Option<File>> {
 }
 
 /// Returns the length of a file; 0 if there is none.
+/// The parts of a private input are private too.
+fn create_private(directory: &Path) -> io::Result<()> {
+    DirBuilder::new().recursive(true).mode(0o700).create(directory)
+}
+
 fn length_of(path: &Path) -> u64 {
     path.metadata().map_or(0, |found| found.len())
 }
@@ -225,6 +230,12 @@ mod tests {
         assert!(!files.output(0).exists() && files.concatenate(1).is_err());
         files.remove();
         assert_eq!(fs::read_dir(top.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn only_the_owner_reaches_the_parts() {
+        let top = tempfile::tempdir().unwrap();
+        assert_eq!(open(top.path()).directory.metadata().unwrap().mode() & 0o077, 0);
     }
 
     /// A kill leaves some outputs concatenated, half of one more, and the others.

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .exclude import ExcludePattern
+from .new_files import directories_to
 from .sources import FileName
 
 # Unless a program configures logging, its warnings go to standard error.
@@ -34,6 +35,8 @@ class InputFile(NamedTuple):
     source: Path
     name: str
     """The path of its result below `out`, without the extension."""
+    directories: tuple[Path, ...] = ()
+    """The named directory in which it was found, and those on the way from there."""
 
 
 class InputFilter:
@@ -157,7 +160,7 @@ def walk(top: Path, out: FileName | None, filter: InputFilter) -> Iterator[Input
             if is_directory and os.access(entry, os.R_OK | os.X_OK):
                 directories.append(path)
             elif os.path.isfile(entry):
-                yield InputFile(top / path, path)
+                yield InputFile(top / path, path, directories_to(top, path))
             # An unreadable `lost+found` is a file of the system: host/interface/exclude.rs.
             elif not (is_directory and entry.name == "lost+found"):
                 filter.leave_out(path, "only regular files in readable directories are inputs")

@@ -40,6 +40,8 @@ class Item(NamedTuple):
     proof: Path | None = None
     named: Path | None = None
     """The target under a name by which viewers know an image or an audio file."""
+    directories: tuple[Path, ...] = ()
+    """The directories whose modes protect the file."""
 
     def unlink_named(self) -> None:
         if self.target and self.named and is_same_file(self.target, self.named):
@@ -68,7 +70,7 @@ def run_files(
     for note in filter.notes():
         LOG.warning(note)
     if out is None:
-        items = [Item(file) for file, _ in listed]
+        items = [Item(input.source) for input in listed]
     else:
         extension = format_of(guest, job) if suffix == OUTPUT else None
         items = place(listed, Path(out), suffix, extension)
@@ -88,12 +90,12 @@ def run_files(
         if item.target is None or item.proof is None:
             return run_slice(own, guest, item.file, None, True, job)
         item.target.parent.mkdir(parents=True, exist_ok=True)
-        readers = Readers.of(item.file)
+        readers = Readers.of(item.file, *item.directories)
         with claimed_place(item.file, item.target, item.proof):
             result = find_result(own, order, item.file, item.target, item.proof) if reuses else None
             if result is None:
                 item.unlink_named()
-                result = run_slice(own, guest, item.file, item.target, True, job)
+                result = run_slice(own, guest, item.file, item.target, True, job, readers=readers)
                 with replace_file(item.proof, readers) as proof:
                     proof.write(result.proof)
             else:
@@ -185,12 +187,12 @@ def place(
 ) -> list[Item]:
     """Returns each file with those of its result. None of them may replace another file."""
 
-    def item_of(name: str, file: Path) -> Item:
+    def item_of(file: Path, name: str, directories: tuple[Path, ...]) -> Item:
         named = None if extension is None else out / f"{name}.{extension}"
-        return Item(file, out / f"{name}{suffix}", out / f"{name}.proof", named)
+        return Item(file, out / f"{name}{suffix}", out / f"{name}.proof", named, directories)
 
-    items = [item_of(name, file) for file, name in listed]
-    used = {os.path.abspath(file) for file, _ in listed}
+    items = [item_of(*input) for input in listed]
+    used = {os.path.abspath(input.source) for input in listed}
     for item in items:
         for path in (item.target, item.proof, item.named):
             if path is None:

@@ -27,7 +27,7 @@ class Readers(NamedTuple):
 
     @classmethod
     def of(cls, *sources: Source) -> Readers:
-        """Returns those who can read each regular file among the sources."""
+        """Returns those who can read each regular file and each directory among the sources."""
         limited = {readers_of(source) for source in sources} - {EVERYONE}
         return NOBODY if len(limited) > 1 else next(iter(limited), EVERYONE)
 
@@ -51,13 +51,22 @@ def readers_of(source: Source) -> Readers:
         # A stream may have no descriptor, and the upload reports a missing file.
         return EVERYONE
     bits = found.st_mode & READ_BY_ALL
-    if bits == READ_BY_ALL or not stat.S_ISREG(found.st_mode):
+    if stat.S_ISDIR(found.st_mode):
+        bits &= found.st_mode << 2
+    elif not stat.S_ISREG(found.st_mode):
+        return EVERYONE
+    if bits == READ_BY_ALL:
         return EVERYONE
     # With another group, or without the ACL, the same bits would stand for other users.
     with suppress(AttributeError, OSError):
         os.getxattr(file, POSIX_ACL)
         return NOBODY
     return Readers(bits, found.st_gid)
+
+
+def directories_to(top: FileName, path: str) -> tuple[Path, ...]:
+    """Returns a named directory, and those between it and the file at `path` below it."""
+    return tuple(Path(top, above) for above in Path(path).parents)
 
 
 def group_in(directory: Path) -> int:

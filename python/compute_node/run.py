@@ -94,6 +94,7 @@ def run_slice(
     fail: bool,
     job: Job,
     root: str | None = None,
+    readers: Readers | None = None,
 ) -> Result:
     """Runs a guest, and receives its output and its proof. `root` names a stored root tree."""
     refuse_url(out)
@@ -103,7 +104,7 @@ def run_slice(
     order = Order.of(peer, Guest.named(guest), job)
     if root:
         order = order.having({"job.world.asset_names": ["/"]})
-    readers = Readers.of(slice)
+    readers = readers or Readers.of(slice)
 
     def attempt() -> Result:
         with connection.open(

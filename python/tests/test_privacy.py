@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import os
 import shutil
+import struct
+import sys
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from unittest import skipUnless
 
 from support import PROGRAM, ROOT, NodeTest
 
 from compute_node.distributed import map_files
-from compute_node.new_files import Readers
+from compute_node.new_files import NOBODY, POSIX_ACL, Readers
 from compute_node.sessions import Session
 
 TEXT = ROOT / "rustfmt.toml"
@@ -51,13 +54,34 @@ class PrivacyTest(NodeTest):
         self.assertEqual(Readers(0o040, os.getegid()).mode_in(self.here), 0o660)
         self.assertEqual(Readers(0o040, os.getegid() + 1).mode_in(self.here), 0o600)
 
-    def test_map_files(self) -> None:
-        def write(file: Path, out: Path) -> None:
-            with ThreadPoolExecutor(1) as pool:
-                options = {"data_dir": self.server.data, "program": PROGRAM, "progress": False}
-                map_files(pool, "echo", file, out=out, **options)
+    @skipUnless(sys.platform == "linux", "other systems have other ACLs")
+    def test_the_mask_of_an_acl_is_no_right_of_the_group(self) -> None:
+        file = Path(shutil.copy(TEXT, self.here))
+        entries = [(1, 6, -1), (2, 4, 54_321), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
+        acl = b"".join(struct.pack("<HHi", *entry) for entry in entries)
+        os.setxattr(file, POSIX_ACL, struct.pack("<I", 2) + acl)
+        self.assertEqual((file.stat().st_mode & 0o777, Readers.of(file)), (0o640, NOBODY))
 
-        self.assert_modes(write)
+    def map_files(self, files: Path, out: Path) -> None:
+        with ThreadPoolExecutor(1) as pool:
+            options = {"data_dir": self.server.data, "program": PROGRAM, "progress": False}
+            map_files(pool, "echo", files, out=out, **options)
+
+    def test_map_files(self) -> None:
+        self.assert_modes(self.map_files)
+
+    def test_a_private_directory_protects_its_files_unless_they_are_named(self) -> None:
+        self.addCleanup(os.umask, os.umask(0o022))
+        deep = self.here / "in/closed/deep"
+        deep.mkdir(parents=True)
+        file = Path(shutil.copyfile(TEXT, deep / "file"))
+        deep.parent.chmod(0o700)
+        cases = {self.here / "in": 0o600, deep.parent: 0o600, deep: 0o644, file: 0o644}
+        for write in self.map_files, lambda files, out: self.node.map("echo", files, out=out):
+            for named, mode in cases.items():
+                write(named, out := self.here / "out")
+                self.assertEqual({it.stat().st_mode & 0o777 for it in out.rglob("file.*")}, {mode})
+                shutil.rmtree(out)
 
     def test_runs_and_tasks(self) -> None:
         def write(file: Path, out: Path) -> None:

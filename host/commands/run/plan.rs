@@ -203,6 +203,7 @@ impl<'a> RunPlan<'a> {
         let of_steps = steps.into_iter().flat_map(JobStep::files);
         let read = slices.iter().map(|slice| slice.source.as_path()).chain(of_steps);
         NewFiles::new(self.session.made_files(), read, "choose another directory with --out")
+            .below(slices.iter().filter_map(InputFile::named_directory))
             .with_time(job.world.time_unix_ms / 1_000)
     }
 }

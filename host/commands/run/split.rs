@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io;
 use std::num::NonZeroU16;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
@@ -288,6 +288,8 @@ impl SplitCommand<'_> {
         let content = inputs::content_of(proof.parts.iter().map(|it| it.job().input.blake3));
         let origin = job.origin(&self.new_files);
         let _claim = origin.claim(&layout.proof(), &Digest::of(&signed), content)?;
+        let of_files = self.new_files.origin(job.files.iter().map(PathBuf::as_path));
+        let _narrowed = of_files.narrow(&layout.proof());
         let mut digest = self.copy(&joined, &proof.joined_beside(&layout.proof()))?;
         match reduced {
             Some(output) => {

@@ -75,7 +75,8 @@ def match(pattern: Folder, out: Folder, filter: InputFilter) -> tuple[str, dict[
     fs, path = pattern.fs, pattern.root
     fixed = re.split(r"[*?[]", path)[0]
     takes = filter.takes
-    if fs.isfile(path):
+    pattern.is_searched = not fs.isfile(path)
+    if not pattern.is_searched:
         root = path.rpartition("/")[0]
         found = {path: fs.info(path)}
         takes = filter.allows

@@ -12,7 +12,7 @@ from typing import Any
 
 import fsspec  # type: ignore[import-untyped]
 
-from ..new_files import Readers, narrow, replace_file
+from ..new_files import Readers, directories_to, narrow, replace_file
 from ..sources import FileName, digest_of
 
 BLOCK_BYTES = 8 << 20
@@ -28,6 +28,8 @@ class Folder:
         self.fs, path = fsspec.core.url_to_fs(os.fspath(url), **options)
         self.root: str = path.rstrip("/")
         self.is_local = "file" in self.fs.protocol
+        self.is_searched = False
+        """Whether the caller has named the directory or a pattern, rather than the objects."""
 
     def path(self, name: str) -> str:
         if {"", ".", ".."} & set(name.split("/")):
@@ -57,7 +59,8 @@ class Folder:
         file.parent.mkdir(parents=True, exist_ok=True)
         self.fs.get_file(self.path(name), str(file))
         if self.is_local:
-            narrow(file, Readers.of(self.path(name)))
+            directories = directories_to(f"{self.root}/", name) if self.is_searched else ()
+            narrow(file, Readers.of(self.path(name), *directories))
 
     def put(self, file: Path, name: str) -> str:
         """Writes an object whole or not at all. Returns its ETag, if the store has sent it."""

@@ -197,6 +197,52 @@ fn a_result_has_no_readers_that_its_input_lacks() {
 }
 
 #[test]
+fn a_private_directory_protects_the_results_of_its_files_unless_they_are_named() {
+    let here = with_files("texts/closed/deep/a.png texts/b.png");
+    let digits = |name: &str| fs::read(root().join("examples/digits").join(name)).unwrap();
+    here.file("digits.onnx", digits("digits.onnx"));
+    for name in ["closed/deep/a.png", "b.png"] {
+        here.file(format!("images/{name}"), digits("drawn-7.png"));
+    }
+    let modes_after = |command: &str| {
+        let ran =
+            Ran::of(here.command_after("umask 022", format!("{command} --out out").split(' ')));
+        assert_eq!(ran.code, 0, "{command}: {ran:?}");
+        let mut find = Command::new("find");
+        find.arg(here.path("out")).args(["-name", "*.proof", "-printf", "%f %m\n"]);
+        let found = Ran::of(find).output();
+        fs::remove_dir_all(here.path("out")).unwrap();
+        let lines = BTreeSet::from_iter(found.lines());
+        Vec::from_iter(lines.iter().map(|line| &line[line.len() - 3..])).join(" ")
+    };
+    for (mode, expected) in [(0o700, "600"), (0o711, "600"), (0o750, "640"), (0o755, "644")] {
+        for closed in ["texts/closed", "images/closed"] {
+            fs::set_permissions(here.path(closed), fs::Permissions::from_mode(mode)).unwrap();
+        }
+        for command in [
+            "run copy.wat texts",
+            "run copy.wat ./texts/ --split 1MiB",
+            "convert images --to jpg --proof",
+            "infer digits.onnx images --proof",
+        ] {
+            assert_eq!(modes_after(command), format!("{expected} 644"), "{command}");
+        }
+        assert_eq!(modes_after("run copy.wat texts/closed"), expected);
+        assert_eq!(modes_after("run copy.wat texts --reduce copy.wat"), expected);
+        assert_eq!(modes_after("run copy.wat texts/closed/deep"), "644");
+        assert_eq!(modes_after("run copy.wat texts/closed/deep/a.png"), "644");
+    }
+    // The group's bits are then the mask of the ACL, and not the rights of the group.
+    let entries = [(1, 7, !0), (2, 5, 54_321), (4, 0, !0), (16, 5, !0), (32, 0, !0)];
+    let entry = |(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat();
+    let acl = [vec![2, 0, 0, 0], entries.map(entry).concat()].concat();
+    let flags = rustix::fs::XattrFlags::empty();
+    rustix::fs::setxattr(here.path("texts/closed"), "system.posix_acl_access", &acl, flags)
+        .unwrap();
+    assert_eq!(modes_after("run copy.wat texts"), "600 644");
+}
+
+#[test]
 fn a_result_is_closed_to_another_group_than_that_of_its_input() {
     if !require("root") {
         return;

@@ -12,7 +12,7 @@ use crate::step::JobStep;
 use compute_base::digest::{Digest, Hasher};
 use compute_base::node_files::NodeFiles;
 use compute_base::storage::Reserve;
-use compute_files::inputs::InputFile;
+use compute_files::inputs::{InputFile, sources_of};
 use compute_files::{NewFiles, ResultOrigin, Spool};
 use compute_split::{CutInputs, RuleChoice, SplitInput, gunzip};
 
@@ -24,6 +24,8 @@ pub struct NamedCut {
     pub name: PathBuf,
     /// The files and directories of the job, as the user has named them.
     pub sources: Vec<PathBuf>,
+    /// The files of the job, also those below the directories.
+    pub files: Vec<PathBuf>,
     pub cut: Arc<CutInputs>,
 }
 
@@ -94,9 +96,12 @@ impl InputCopies {
             inputs.push(input);
         }
         let job = |name: PathBuf, inputs| {
-            let sources = if args.reduce.is_some() { named.to_vec() } else { vec![name.clone()] };
+            let (sources, files) = match args.reduce {
+                Some(_) => (named.to_vec(), sources_of(files)),
+                None => (vec![name.clone()], vec![name.clone()]),
+            };
             let cut = CutInputs::of(inputs, args.split.unwrap_or(0))?.into();
-            Ok(NamedCut { name, sources, cut })
+            Ok(NamedCut { name, sources, files, cut })
         };
         match (&args.reduce, named) {
             (None, _) => files
