@@ -197,7 +197,7 @@ fn a_result_has_no_readers_that_its_input_lacks() {
 }
 
 #[test]
-fn a_private_directory_protects_the_results_of_its_files_unless_they_are_named() {
+fn a_private_directory_protects_the_results_of_its_files() {
     let here = with_files("texts/closed/deep/a.png texts/b.png");
     let digits = |name: &str| fs::read(root().join("examples/digits").join(name)).unwrap();
     here.file("digits.onnx", digits("digits.onnx"));
