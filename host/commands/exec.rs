@@ -1,33 +1,34 @@
-//! `node exec`: runs a program as a process, on a private copy of its directories.
+//! `node exec`: runs a program as a process, on a private view of its directories.
 
 mod options;
 mod job;
 mod changes;
 mod diff;
 mod streams;
+mod host;
 mod preview;
+mod replay;
 mod interrupts;
 mod write;
 mod save;
 
-use std::path::Path;
-
-use anyhow::Context as _;
-
-use self::changes::{ChangesArchive, GuestChange};
+use self::changes::{ChangesArchive, GuestChange, first_entries, is_matched};
+use self::host::ProcessHost;
 use self::job::ProcessJob;
 pub use self::options::{EXEC_EXAMPLES, ExecArgs};
 use self::preview::{FinishedExec, PreviewSlot};
+use self::replay::EarlierRuns;
 use self::save::SavedResult;
 use self::streams::StreamPrinter;
 use self::write::CheckedChanges;
 use crate::{ExitStatus, print_error};
-use compute_files::Spool;
 use compute_files::output_directory::make_output_directory;
+use compute_files::project::ProjectReader;
 use compute_interface::terminal::is_broken_pipe;
-use compute_remote::{BatchClient, Session, with_silent_client};
+use compute_remote::{Session, run_process, with_silent_client};
 use compute_runner::batch::Failure;
-use compute_runner::{CacheSource, RunAnswer, RunResult, remarks_in};
+use compute_runner::{RunAnswer, RunResult, remarks_in};
+use compute_sandbox::process::Question;
 use compute_sandbox::{Outcome, SandboxError};
 use compute_write_back::PlanRecords;
 
@@ -51,43 +52,47 @@ pub fn exec(args: &ExecArgs, session: &Session) -> u8 {
 }
 
 fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
-    args.check()?;
+    args.validate()?;
     let records = PlanRecords::in_state(&session.state, |note| print_error("note", &note));
     records.recover()?;
-    let new_out = args.out.as_deref().filter(|out| !out.exists());
     args.out.as_deref().map(make_output_directory).transpose()?;
-    let mut job = ProcessJob::new(args, session)?;
-    if let Err(refusal) = save::check_pack(args, &job.project) {
-        // An empty directory that stays does no harm.
-        let _ = new_out.map(std::fs::remove_dir);
-        return Err(refusal);
-    }
-    let slot = PreviewSlot::of(args, &job, &session.state)?;
+    let (mut job, reader) = ProcessJob::new(args, session)?;
+    let slot = PreviewSlot::of(args, &job, reader.project(), &session.state)?;
     let preview = match &slot {
         Some(slot) if args.write => slot.last()?,
         _ => None,
     };
+    let input_bytes_max = session.node.config()?.slice_bytes_max;
+    let mut host = ProcessHost::new(reader, StreamPrinter::new(args.diff), input_bytes_max);
+    let earlier = EarlierRuns::of(&job, &host, &session.state)?;
     if let Some(preview) = &preview {
-        preview.check_files(&job.project)?;
         preview.pin(&mut job.request.job);
+        host.reader.seed = preview.seed;
     }
     interrupts::watch()?;
-    let mut delay = None;
-    let run_guest = async |client| {
-        // From here on, the client cancels the run.
-        delay = Some(interrupts::delay());
-        run_guest(&mut job, args, &client, session).await
-    };
-    let Some(answer) = with_silent_client(session, run_guest)? else {
+    let Some((mut host, answer)) = run_guest(&job, host, earlier, args, session)? else {
         return Ok(ExitStatus::Interrupted as u8);
     };
-    drop(delay);
-
     let result = ChangesArchive::of(&answer.result)?;
-    let changes = result.changes(&job.project)?;
-    let code = exit_code(args, &answer.result);
+    host.printer.finish(&result.streams())?;
+    host.reader.print_notes();
+    if args.reads {
+        list_reads(&host.reader);
+    }
+
+    let discarded = args.discarded_patterns()?;
+    let last = result.last_entries(host.reader.project());
+    let former = host.reader.former_entries(|path, below| {
+        last.changes(path) && !is_matched(&discarded, below, false)
+    })?;
+    let (first, project) = (first_entries(&former), host.reader.project());
+    let changes = last.compare(&first, project, &discarded)?;
+    let has_failed_check = args.check && changes.iter().any(GuestChange::differs);
+    let code = exit_code(args, &answer.result).max(has_failed_check.into());
     let run = FinishedExec {
-        project: &job.project,
+        project,
+        first: &first,
+        seed: host.reader.read_seed(),
         proof: &answer.result.proof,
         log: &answer.result.log,
         archive: &result,
@@ -106,7 +111,7 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let transaction = || CheckedChanges::new(&run, args, &records);
     let transaction = args.write.then(transaction).transpose()?.flatten();
     if let Some(out) = &args.out {
-        SavedResult { args, job: &job, answer: &answer, session }.write(out)?;
+        SavedResult { args, job: &job, host: &host, answer: &answer, session }.write(out)?;
     }
     if let (Some(slot), Some(_)) = (&slot, &preview) {
         slot.take()?;
@@ -130,41 +135,46 @@ fn shows_changes(args: &ExecArgs, run: &FinishedExec<'_>) -> bool {
     has_exited && (args.diff || run.changes.iter().any(GuestChange::differs))
 }
 
-/// Runs the guest without standard input. Only if it asks for that, reads it and starts again.
-async fn run_guest(
-    job: &mut ProcessJob,
+/// Replays the guest, or else runs it. Returns `None` after an interrupt.
+fn run_guest(
+    job: &ProcessJob,
+    mut host: ProcessHost,
+    earlier: EarlierRuns,
     args: &ExecArgs,
-    client: &BatchClient,
     session: &Session,
-) -> anyhow::Result<RunAnswer> {
-    let mut printer = StreamPrinter::new(args.diff);
-    let mut answer = printer.follow(client, job.request.clone()).await?;
-    if answer.result.proof.asks_for_input() {
-        read_input(job, session).await?;
-        answer = printer.follow(client, job.request.clone()).await?;
-    }
-    // Only a pinned job can have a result of 0.7.0, whose log has no remark on lost contents.
-    let may_be_old = job.is_pinned && answer.source != CacheSource::Run;
-    if args.write && may_be_old && displaces_content(&answer.result, job)? {
-        job.request.options.no_cache = true;
-        answer = printer.follow(client, job.request.clone()).await?;
-    }
-    Ok(answer)
+) -> anyhow::Result<Option<(ProcessHost, RunAnswer)>> {
+    let known = if args.no_cache { None } else { earlier.find(job, &mut host)? };
+    let mut _delay = None;
+    with_silent_client(session, async |client| {
+        // From here on, the client cancels the run.
+        _delay = Some(interrupts::delay());
+        // The node may have evicted the result. The run meets any other error again.
+        if let Some(known) = known
+            && let Ok(answer) = run_process(&client, known).await
+            && replay::is_whole(&answer)
+        {
+            return Ok((host, answer));
+        }
+        let (host, answer, history) = host.run(&client, job.request.clone()).await?;
+        earlier.add(&host, &answer, history);
+        Ok((host, answer))
+    })
 }
 
-fn displaces_content(result: &RunResult, job: &ProcessJob) -> anyhow::Result<bool> {
-    let archive = ChangesArchive::of(result)?;
-    Ok(archive.changes(&job.project)?.iter().any(|it| it.before.is_some() && it.differs()))
-}
-
-async fn read_input(job: &mut ProcessJob, session: &Session) -> anyhow::Result<()> {
-    let bytes_max = session.node.config()?.slice_bytes_max;
-    let mut spool: Spool = std::mem::take(&mut job.spool);
-    let read = move || (spool.copy_of(Path::new("-"), bytes_max), spool);
-    let copy;
-    (copy, job.spool) = tokio::task::spawn_blocking(read).await?;
-    job.set_input(copy?.context("standard input has no copy")?);
-    Ok(())
+/// Lists what the guest has observed, apart from the names that it has found.
+fn list_reads(reader: &ProjectReader) {
+    for (question, answer) in &reader.observations().0 {
+        let (verb, path) = match question {
+            Question::Entry(path) if **answer == *b"null" => ("missing", path),
+            Question::Listing(path) => ("listed", path),
+            Question::Attributes(path) => ("examined", path),
+            Question::Content(path) => ("read", path),
+            Question::Entry(_) | Question::Seed => continue,
+        };
+        if reader.project().mount_of(path.as_ref()).is_some() {
+            print_error(verb, &reader.project().shown(path.as_ref()).display());
+        }
+    }
 }
 
 /// Returns the exit code for a result, and tells what the node knows about a failure.

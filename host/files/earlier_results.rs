@@ -93,7 +93,7 @@ fn mirrors_of(directory: &Path, out: Option<&Path>) -> Vec<PathBuf> {
 
 pub(crate) fn has_result_extension(path: &Path) -> bool {
     let extension = path.extension().unwrap_or_default();
-    ["proof", "output", "certificate"].iter().any(|it| extension == *it)
+    ["proof", "output", "certificate", "observed"].iter().any(|it| extension == *it)
 }
 
 /// Returns whether `path` is a proof, or was written with the proof beside it.

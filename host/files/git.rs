@@ -30,6 +30,12 @@ impl GitIgnores {
         rules.is_none_or(|rules| is_ignored_by(rules.iter().map(Rc::as_ref), top, path))
     }
 
+    /// Does the same, but a path in an ignored directory does not count.
+    pub(crate) fn ignores_by_name(&mut self, top: &Path, path: &str) -> bool {
+        let rules = top.join(path).parent().and_then(|directory| self.rules_in(top, directory));
+        rules.is_some_and(|rules| is_ignored_by(rules.iter().map(Rc::as_ref), top, path))
+    }
+
     fn rules_in(&mut self, top: &Path, directory: &Path) -> Option<Vec<Rc<Gitignore>>> {
         let unknown: Vec<_> =
             directory.ancestors().take_while(|it| !self.0.contains_key(*it)).collect();

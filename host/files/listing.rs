@@ -172,7 +172,11 @@ impl TreePacker {
             WalkedKind::File { .. } => {
                 let left = COPIED_BYTES_MAX.saturating_sub(self.archive.destination().len() as u64);
                 let content = read_input(source, left, &self.nodes)?;
-                self.archive.set_time(if self.has_times { time_of(&content) } else { 0 });
+                self.archive.set_time(if self.has_times {
+                    time_of(&Digest::of(&content))
+                } else {
+                    0
+                });
                 self.archive.file(name, &content)?;
                 self.archive.set_time(0);
                 Ok(())
@@ -189,8 +193,8 @@ impl TreePacker {
 
 /// Returns a time for a content. Tools such as Python take a file with its former time and length
 /// for unchanged, so one time for all files would let them use stale caches.
-fn time_of(content: &[u8]) -> u64 {
-    let [a, b, c, d, ..] = *Digest::of(content).as_bytes();
+pub fn time_of(content: &Digest) -> u64 {
+    let [a, b, c, d, ..] = *content.as_bytes();
     let number = u64::from(u32::from_le_bytes([a, b, c, d]));
     CONTENT_TIMES_S.start + number % (CONTENT_TIMES_S.end - CONTENT_TIMES_S.start)
 }

@@ -2,12 +2,14 @@
 //! first.
 
 use std::fs::File;
-use std::io::{self, Read};
-use std::os::unix::fs::FileTypeExt as _;
+use std::io::{self, Read, Seek as _, SeekFrom};
+use std::os::fd::AsFd as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use compute_base::node_files::NodeFiles;
+use compute_base::private_file::open_regular;
 use tempfile::NamedTempFile;
 
 /// The copies, which are deleted on drop.
@@ -43,6 +45,14 @@ impl Spool {
         paths.iter().map(file).collect()
     }
 
+    /// Consumes standard input, and returns a file with its bytes. A redirected file needs no copy.
+    pub fn standard_input(&mut self, bytes_max: u64) -> anyhow::Result<PathBuf> {
+        match whole_file_at_stdin(bytes_max) {
+            Some(path) => Ok(path),
+            None => self.copy_of(Path::new("-"), bytes_max)?.context("standard input has no copy"),
+        }
+    }
+
     /// Copies standard input (`-`) or a shell's pipe, of at most `bytes_max` bytes. Returns `None`
     /// for any other file.
     pub fn copy_of(&mut self, file: &Path, bytes_max: u64) -> anyhow::Result<Option<PathBuf>> {
@@ -62,6 +72,20 @@ impl Spool {
         self.copies.push(copy);
         Ok(Some(path))
     }
+}
+
+/// Returns the path of standard input if that is a whole file with a name, and moves to its end.
+fn whole_file_at_stdin(bytes_max: u64) -> Option<PathBuf> {
+    let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().ok()?);
+    let path = std::fs::read_link("/proc/self/fd/0").ok()?;
+    let (open, named) = (file.metadata().ok()?, open_regular(&path).ok()?.metadata().ok()?);
+    // A file of `/proc` or `/sys` has no blocks, and another length than it states.
+    let is_whole = (open.dev(), open.ino()) == (named.dev(), named.ino())
+        && open.blocks() > 0
+        && open.len() <= bytes_max
+        && file.stream_position().ok()? == 0
+        && NodeFiles::default().check_open(&file, &open).is_ok();
+    is_whole.then(|| file.seek(SeekFrom::End(0)).ok().map(|_| path))?
 }
 
 /// Returns true for a pipe that a shell made, as for `<(command)`. A named pipe in a file system

@@ -59,6 +59,11 @@ impl ResultLayout {
         self.with(".output")
     }
 
+    /// Returns the file with the questions of a process, and its seed.
+    pub fn observed(&self) -> PathBuf {
+        self.with(".observed")
+    }
+
     /// Returns the file with the outputs that a reduce step has read.
     pub fn part_outputs(&self) -> PathBuf {
         self.with(".parts")

@@ -222,6 +222,11 @@ impl WorldSettings {
     pub const fn is_process(&self) -> bool {
         self.input.is_stdin()
     }
+
+    /// Returns whether the root tree is the record of what a process has observed.
+    pub fn is_on_demand(&self) -> bool {
+        self.is_process() && self.version >= WorldVersion::V5
+    }
 }
 
 impl Default for WorldSettings {

@@ -4,7 +4,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A version whose jobs this program can run. New jobs have the last one.
+/// A version whose jobs this program can run. New jobs have the default one, and new processes
+/// the last one.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -13,15 +14,18 @@ pub enum WorldVersion {
     /// With `/dev/null` and `/dev/urandom`.
     #[default]
     V4,
+    /// A process gets its files on demand, and its standard input is a pipe.
+    V5,
 }
 
 impl WorldVersion {
-    pub const ALL: [Self; 2] = [Self::V3, Self::V4];
+    pub const ALL: [Self; 3] = [Self::V3, Self::V4, Self::V5];
 
     pub const fn number(self) -> u16 {
         match self {
             Self::V3 => 3,
             Self::V4 => 4,
+            Self::V5 => 5,
         }
     }
 }

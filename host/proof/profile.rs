@@ -64,7 +64,7 @@ pub fn profile() -> ExecutionProfile {
 /// Returns the version of the world whose rules a profile names; `None` if this program does not
 /// know the profile.
 pub fn world_of(profile: &Digest) -> Option<WorldVersion> {
-    static KNOWN: LazyLock<[(Digest, WorldVersion); 2]> =
+    static KNOWN: LazyLock<[(Digest, WorldVersion); WorldVersion::ALL.len()]> =
         LazyLock::new(|| WorldVersion::ALL.map(|world| (profile_of(world).digest(), world)));
     KNOWN.iter().find(|(known, _)| known == profile).map(|(_, world)| *world)
 }

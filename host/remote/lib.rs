@@ -53,7 +53,7 @@ pub use self::local_names::LocalName;
 pub use self::options::{OnRemote, RemoteOptions};
 pub use self::order::RemoteOrder;
 pub use self::pages::PageCursors;
-pub use self::results::{run_one, run_one_streamed, warn_of_weak_confinement};
+pub use self::results::{run_one, run_process, warn_of_weak_confinement};
 pub use self::runner::SellerRunner;
 pub use self::sample::SampleSize;
 pub use self::session::{ApiPart, BatchClient, LocalNode, Session, SliceConfig};

@@ -15,7 +15,7 @@ use compute_jobs::job::built_in_named;
 use compute_runner::RunAnswer;
 use compute_runner::batch::{
     AssetSource, Batch, BatchEvent, BatchPart, BatchRequest, BatchRunner, EventReader, GuestSource,
-    SliceReport, UnfinishedSlices,
+    UnfinishedSlices,
 };
 use compute_runner::policy_warning::PolicyWarning;
 use compute_sandbox::{Confinement, Priority};
@@ -98,19 +98,16 @@ pub async fn run_one(client: &BatchClient, mut request: BatchRequest) -> anyhow:
     anyhow::bail!(ENDED_EARLY)
 }
 
-/// Runs a batch of one slice, and passes its output to `written` while the guest runs.
-pub async fn run_one_streamed(
+/// Runs a batch that is the whole work of its command, and has one slice.
+pub async fn run_process(
     client: &BatchClient,
     mut request: BatchRequest,
-    mut written: impl FnMut(&[u8]) -> anyhow::Result<()>,
-) -> anyhow::Result<SliceReport> {
-    request.options.is_streamed = true;
+) -> anyhow::Result<RunAnswer> {
     make_absolute(&mut request)?;
     let mut parts = RunningBatch::start(client.clone(), request).parts;
     loop {
-        match parts.next().await.context(ENDED_EARLY)?? {
-            BatchPart::Written(output) => written(&output)?,
-            BatchPart::Ended(report) => return Ok(report),
+        if let BatchPart::Ended(report) = parts.next().await.context(ENDED_EARLY)?? {
+            return Ok(report.result?);
         }
     }
 }

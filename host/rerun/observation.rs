@@ -125,7 +125,13 @@ impl SeriesObserver {
         let root = tree.map(Asset::digest);
         let version = settings.world.version;
         let start = match &mut self.start {
-            Some(start) if start.root == root && start.version == version => start,
+            // The first files of a process grow with its run.
+            Some(start)
+                if (start.root, start.version) == (root, version)
+                    && !settings.world.is_on_demand() =>
+            {
+                start
+            }
             start => start.insert(SeriesStart { root, version, files: world.first_files(tree) }),
         };
         let has_exited = matches!(end.outcome, Outcome::Done | Outcome::Failed(_));

@@ -4,12 +4,12 @@
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use compute_base::digest::Digest;
 use compute_jobs::job::{RunRequest, SliceId, Tenant};
-use compute_sandbox::OutputListener;
 use compute_sandbox::meter::QUANTUM;
+use compute_sandbox::{CodeTier, Execution, OutputListener};
 use parking_lot::Mutex;
 
 /// Resources that one run has used so far. All clones share the same counters. The gas stays 0 if
@@ -25,6 +25,15 @@ struct Counters {
     slice_id: OnceLock<SliceId>,
     listener: Option<OutputListener>,
     timeout_log: Mutex<Vec<u8>>,
+    finished: Mutex<Option<FinishedGuest>>,
+}
+
+/// A guest that has ended, before its result has a proof.
+pub struct FinishedGuest {
+    pub execution: Execution,
+    pub started: SystemTime,
+    pub duration: Duration,
+    pub tier: CodeTier,
 }
 
 impl fmt::Debug for RunProgress {
@@ -37,6 +46,17 @@ impl RunProgress {
     /// Creates the counters of a run whose output is streamed to `listener`.
     pub(super) fn with_listener(listener: OutputListener) -> Self {
         Self(Arc::new(Counters { listener: Some(listener), ..Counters::default() }))
+    }
+
+    /// Creates the counters of a run whose guest has ended already.
+    pub(super) fn after(guest: FinishedGuest) -> Self {
+        Self(Arc::new(Counters { finished: Mutex::new(Some(guest)), ..Counters::default() }))
+    }
+
+    pub(super) fn take_finished(&self) -> Option<FinishedGuest> {
+        let guest = self.0.finished.lock().take()?;
+        self.0.gas_granted.store(guest.execution.usage.gas, Ordering::Relaxed);
+        Some(guest)
     }
 
     pub(super) fn listener(&self) -> Option<OutputListener> {

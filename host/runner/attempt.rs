@@ -139,8 +139,8 @@ fn placement_of(request: &RunRequest) -> Result<Placement, JobError> {
 
 /// Guard of a waiting caller. Dropping the guard cancels the run.
 #[derive(Default)]
-struct CancelOnDrop {
-    is_gone: Arc<AtomicBool>,
+pub struct CancelOnDrop {
+    pub is_gone: Arc<AtomicBool>,
 }
 
 impl Drop for CancelOnDrop {
@@ -173,9 +173,13 @@ fn run_step(
     if reply.is_closed() {
         return;
     }
+    let finished = active.progress().take_finished();
     let opened = core.open(request, active.progress()).and_then(|opened| {
         let input = Blob { blake3: opened.slice.digest(), bytes: opened.slice.len() };
-        Ok((core.for_replay(request, input)?, opened, input))
+        // A guest that has ended keeps the time that it had.
+        let request =
+            if finished.is_some() { request.clone() } else { core.for_replay(request, input)? };
+        Ok((request, opened, input))
     });
     let (request, opened, input) = match opened {
         Ok(opened) => opened,
@@ -221,7 +225,7 @@ fn run_step(
     let result = match place {
         RunPlace::Here | RunPlace::Count => {
             let listener = active.progress().listener().filter(|_| place == RunPlace::Here);
-            let link = CallerLink { control, listener };
+            let link = CallerLink { control, listener, finished };
             let execute = || reply.core.execute(&request, link, id, opened, job);
             let result = request.options.priority.during(execute);
             if let Err(RunError::Sandbox(

@@ -182,6 +182,7 @@ pub struct Batch {
     slices: Vec<ReadySlice>,
     wanted: WantedParts,
     is_streamed: bool,
+    link: Option<PathBuf>,
 }
 
 impl Batch {
@@ -202,7 +203,9 @@ impl Batch {
                 Some(Workload::Module(prepared.map_err(refused)?))
             }
         };
-        if let Some(workload) = &workload {
+        // The replay of a process needs no code.
+        let is_replay = request.job.world.is_on_demand() && request.options.link.is_none();
+        if let Some(workload) = workload.as_ref().filter(|_| !is_replay) {
             let compiled = node.runner.modules().program(workload.module());
             compiled.map_err(|cause| BatchError::of_module(&request.job.guest_name, cause))?;
         }
@@ -221,11 +224,12 @@ impl Batch {
         let warning =
             warning.and_then(|it| PolicyWarning::of_job(defaults, &node.tenant, it, &node.runner));
         let (wanted, is_streamed) = (request.wanted.clone(), request.is_streamed());
+        let link = request.options.link.clone().map(Binary::into_path);
         let assets = &*node.stored_assets;
         let slices =
             request.slices(workload, allowance, options, assets, defaults.slice_bytes_max)?;
         let (runner, unfinished) = (node.runner.clone(), UnfinishedSlices::default());
-        Ok(Self { warning, unfinished, runner, slices, wanted, is_streamed })
+        Ok(Self { warning, unfinished, runner, slices, wanted, is_streamed, link })
     }
 
     /// Returns the total bytes of all slices.
@@ -246,25 +250,28 @@ impl Batch {
 
     /// Runs the slices, several at once, and returns the results in the order of the files.
     pub fn run(self) -> impl Stream<Item = BatchPart> {
-        let Self { unfinished, runner, mut slices, wanted, is_streamed, .. } = self;
+        let Self { unfinished, runner, mut slices, wanted, is_streamed, link, .. } = self;
         if is_streamed
             && let Some(ReadySlice { file, request: Ok(request), .. }) =
                 slices.pop_if(|slice| slice.request.is_ok())
         {
-            return Either::Left(streamed(runner.run_streaming_for_command(request), file, runner));
+            return Either::Left(streamed(runner.run_streaming(request), file, runner));
         }
         let backlog = runner.backlog();
         let runs = slices.into_iter().enumerate().map(move |(index, slice)| {
             let ReadySlice { file, request, known_output } = slice;
             let (runner, unfinished) = (runner.clone(), unfinished.clone());
-            let wanted = wanted.clone();
+            let (wanted, link) = (wanted.clone(), link.clone());
             async move {
                 let request = match request {
                     Ok(request) => request,
                     Err(failure) => return BatchPart::Ended(failure.into()),
                 };
                 let progress = unfinished.begin(index, file.clone());
-                let ran = runner.run_for(request, &wanted, known_output, &progress).await;
+                let ran = match link {
+                    Some(link) => runner.run_on_demand(request, link).await,
+                    None => runner.run_for(request, &wanted, known_output, &progress).await,
+                };
                 unfinished.end(index);
                 ended(ran, &file, &runner)
             }

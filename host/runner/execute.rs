@@ -13,9 +13,11 @@ use compute_jobs::job::{
 };
 use compute_jobs::modules::TEXT_BYTES_MAX;
 use compute_proof::{Job, Observed};
-use compute_sandbox::{CodeTier, Input as _, OutputListener, RunControl, SandboxError, WorldStart};
+use compute_sandbox::{
+    CodeTier, Input, Invocation, OutputListener, RunControl, SandboxError, WorldStart,
+};
 
-use super::active_runs::RunProgress;
+use super::active_runs::{FinishedGuest, RunProgress};
 use super::answer::{CacheSource, RunAnswer, RunError, RunResult, UnsignedResult};
 use super::proof_store::ProofRecord;
 use super::{ResultKey, RunnerCore};
@@ -36,6 +38,8 @@ pub struct CallerLink {
     pub control: RunControl,
     /// Receives the output while the guest writes it.
     pub listener: Option<OutputListener>,
+    /// Present if the guest has run before its job was known.
+    pub finished: Option<FinishedGuest>,
 }
 
 impl RunnerCore {
@@ -126,54 +130,21 @@ impl RunnerCore {
         job: Job,
     ) -> Result<UnsignedResult, RunError> {
         let RunRequest { job: spec, slice: source, options } = request;
-        let (OpenedSlice { mut slice, opening }, CallerLink { control, listener }) = (opened, link);
+        let OpenedSlice { mut slice, opening } = opened;
+        let CallerLink { control, listener, finished } = link;
         let prompt = if source.is_confidential() { None } else { self.prompt(&job, &mut slice) };
-        let program = self.modules.program_for(spec.workload.module(), &options.tenant)?;
-        let baseline = match program.tier() {
-            CodeTier::Baseline => {
-                let (gas, tenant) = (control.gas_granted.clone(), &options.tenant);
-                self.modules.begin_baseline_run(&spec.workload, tenant, gas)
-            }
-            CodeTier::Optimised => None,
+        let run = || {
+            let mut invocation = invocation_of(request, Box::new(slice));
+            invocation.world.random_key = Some(job.digest());
+            self.run_guest(request, Invocation { control, listener, ..invocation })
         };
-        let (started, clock) = (SystemTime::now(), Instant::now());
-        let deadline = options.timeout.map(|timeout| clock + timeout);
-        let world = WorldStart {
-            settings: spec.settings.world.clone(),
-            random_key: Some(job.digest()),
-            unpinned: options.unpinned,
-            ..WorldStart::default()
-        };
-        let invocation = compute_sandbox::Invocation {
-            world,
-            input: Box::new(slice),
-            args: spec.settings.args.clone(),
-            assets: spec.settings.assets.as_slice().into(),
-            limits: spec.settings.limits,
-            control: RunControl { deadline, ..control },
-            trace: None,
-            tenant: options.tenant.token().unwrap_or_default().into(),
-            may_use_snapshot: options.reuse == Reuse::Allowed,
-            listener,
-        };
-        let execution = self.sandbox.run(&program, invocation).map_err(|error| {
-            match (error, source.path()) {
-                (SandboxError::Input(error), Some(path)) => {
-                    SliceError::from_input(path, error).into()
-                }
-                (error, _) => RunError::from(error),
-            }
-        })?;
-        if let Some(run) = baseline {
-            run.count(execution.usage.gas);
-        }
+        let FinishedGuest { execution, started, duration, tier } = finished.map_or_else(run, Ok)?;
         if let (Some(prompt), Some(parts)) = (prompt, self.modules.parts()) {
             parts.keep_completion(&options.tenant, &prompt, &execution.output);
         }
-        let engine = program.tier().engine();
         let hashing = hashing_of(&spec.workload, opening);
-        let duration = clock.elapsed() + hashing;
-        let observed = Observed::new(started - hashing, duration, execution.usage, engine);
+        let observed =
+            Observed::new(started - hashing, duration + hashing, execution.usage, tier.engine());
         if let Some(parts) = self.modules.parts() {
             parts.renew(&options.tenant, spec, &job);
         }
@@ -186,9 +157,38 @@ impl RunnerCore {
         }
         Ok(result)
     }
-}
 
-impl RunnerCore {
+    /// Runs a guest on the best code that there is. Its timeout counts from here.
+    pub fn run_guest(
+        &self,
+        request: &RunRequest,
+        mut invocation: Invocation,
+    ) -> Result<FinishedGuest, RunError> {
+        let RunRequest { job: spec, slice: source, options } = request;
+        let program = self.modules.program_for(spec.workload.module(), &options.tenant)?;
+        let baseline = match program.tier() {
+            CodeTier::Baseline => {
+                let gas = invocation.control.gas_granted.clone();
+                self.modules.begin_baseline_run(&spec.workload, &options.tenant, gas)
+            }
+            CodeTier::Optimised => None,
+        };
+        let (started, clock) = (SystemTime::now(), Instant::now());
+        invocation.control.deadline = options.timeout.map(|timeout| clock + timeout);
+        let execution = self.sandbox.run(&program, invocation).map_err(|error| {
+            match (error, source.path()) {
+                (SandboxError::Input(error), Some(path)) => {
+                    SliceError::from_input(path, error).into()
+                }
+                (error, _) => RunError::from(error),
+            }
+        })?;
+        if let Some(run) = baseline {
+            run.count(execution.usage.gas);
+        }
+        Ok(FinishedGuest { execution, started, duration: clock.elapsed(), tier: program.tier() })
+    }
+
     /// Returns the prompt in a slice for a model of text, if the node keeps it.
     fn prompt(&self, job: &Job, slice: &mut OpenSlice) -> Option<Vec<u8>> {
         let is_kept = self.modules.parts().is_some()
@@ -197,6 +197,19 @@ impl RunnerCore {
         let mut prompt = vec![0; if is_kept { slice.len() as usize } else { return None }];
         slice.read(0, &mut prompt).ok()?;
         str::from_utf8(&prompt).is_ok().then_some(prompt)
+    }
+}
+
+pub fn invocation_of(request: &RunRequest, input: Box<dyn Input>) -> Invocation {
+    let RunRequest { job, options, .. } = request;
+    let settings = job.settings.world.clone();
+    Invocation {
+        world: WorldStart { settings, unpinned: options.unpinned, ..WorldStart::default() },
+        args: job.settings.args.clone(),
+        assets: job.settings.assets.as_slice().into(),
+        tenant: options.tenant.token().unwrap_or_default().into(),
+        may_use_snapshot: options.reuse == Reuse::Allowed,
+        ..Invocation::new(input, job.settings.limits)
     }
 }
 

@@ -25,6 +25,8 @@ mod outputs;
 mod execute;
 mod attempt;
 mod streaming_run;
+pub mod command_link;
+mod on_demand;
 /// Limits, policies and other decisions of the node's owner about all runs.
 pub mod defaults;
 pub mod policy_warning;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use compute_jobs::job::RunRequest;
 use compute_market::{Order, within};
-use compute_sandbox::process::streamed_bytes_max;
 use compute_sandbox::{OutputListener, OutputSource};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -109,21 +108,7 @@ impl WorkloadRunner {
     pub fn run_streaming(&self, request: RunRequest) -> StreamingRun {
         // The transcript is not the beginning of the output.
         let has_transcript = request.job.settings.world.output == OutputSource::Changes;
-        self.stream(request, if has_transcript { 0 } else { WAITING_BYTES_MAX })
-    }
-
-    /// Does the same for a command, which also takes the transcript of the output `changes`. All of
-    /// that may wait, so that a slow reader neither loses the stream nor delays the guest.
-    pub(crate) fn run_streaming_for_command(&self, request: RunRequest) -> StreamingRun {
-        let settings = &request.job.settings;
-        if settings.world.output != OutputSource::Changes {
-            return self.run_streaming(request);
-        }
-        let bytes_max = streamed_bytes_max(&settings.world, &settings.limits);
-        self.stream(request, bytes_max)
-    }
-
-    fn stream(&self, request: RunRequest, waiting_bytes_max: usize) -> StreamingRun {
+        let waiting_bytes_max = if has_transcript { 0 } else { WAITING_BYTES_MAX };
         let (runner, output) = (self.clone(), LiveOutput::new(waiting_bytes_max));
         let streamed = output.clone();
         let listener: OutputListener = Arc::new(move |part: &[u8]| streamed.add(part));

@@ -23,6 +23,7 @@ mod cores;
 mod shared;
 mod channel;
 mod zygote;
+mod from_host;
 mod worker;
 mod feed;
 mod preparation;

@@ -71,8 +71,6 @@ mod engine;
 mod threads;
 // Compiler, in this process or in child processes.
 mod compiler;
-// Output that is streamed during a run.
-mod streaming;
 // Data of a run in an engine.
 mod engine_data;
 // Linker of wasmtime.
@@ -105,7 +103,6 @@ pub use compute_meter as meter;
 /// Limits of a run, and its usage.
 pub use compute_world::limits;
 
-pub use self::streaming::STREAMED_BYTES_MAX;
 pub use compute_world::asset::{Asset, SharedBytes, root_tree_of};
 pub use compute_world::component::ComponentSummary;
 pub use compute_world::decoder_run::DecoderResources;
@@ -122,6 +119,7 @@ pub use compute_world::limits::HELD_BYTES_MAX;
 pub use compute_world::outcome::{Outcome, Trap};
 pub use compute_world::remarks::remark_on;
 pub use compute_world::run::Execution;
+pub use compute_world::streaming::STREAMED_BYTES_MAX;
 pub use compute_world::trace::{Checkpoint, START as TRACED_START, Trace, TraceWindow, TracedCall};
 pub use compute_world::world::{
     ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, DEFAULT_INPUT_NAME, EncodedWorld,
@@ -174,10 +172,13 @@ pub mod library {
 
 /// The world of a process, and the output `changes`.
 pub mod process {
-    pub use super::streaming::streamed_bytes_max;
+    pub use compute_world::observed::{
+        AnswerSource, DirectoryAccess, OBSERVED_MAX, Observations, ObservedAttributes,
+        ObservedEntry, ObservedListing, Question, json_answer, path_below,
+    };
     pub use compute_world::streams::{SeparateStreams, StandardStream, take_frame};
     pub use compute_world::wasi::changes::{
-        LINKS, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, WRITTEN,
+        LINKS, LONG_STDERR, LONG_STDOUT, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, WRITTEN,
     };
     pub use compute_world::world::{NODES_MAX, PROCESS_ASSETS};
 }

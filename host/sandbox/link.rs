@@ -37,7 +37,7 @@ impl GuestAccess for WasmtimeGuest<'_> {
         let memory = self.0.data().memory;
         let memory = memory.ok_or_else(|| wasmtime::format_err!("a host call before `run`"))?;
         let (memory, data) = memory.data_and_store_mut(&mut self.0);
-        data.stream_output();
+        data.run.stream_output();
         Ok((memory, &mut data.run))
     }
 

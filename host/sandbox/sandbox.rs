@@ -160,6 +160,7 @@ impl Sandbox {
         program: &Program,
         mut invocation: Invocation,
     ) -> Result<Execution, SandboxError> {
+        invocation.may_use_snapshot &= !invocation.world.settings.is_on_demand();
         match &program.0 {
             ProgramPlace::Loaded(program) => {
                 let assets = invocation.assets.iter().map(without_changes);

@@ -264,7 +264,11 @@ impl Snapshot {
             double_sums: _,
             decoder,
             knows_script,
-            listener: _,
+            stream: _,
+            // Only a process has these, and it has no snapshot.
+            long_streams: _,
+            answers: _,
+            observed_tree: _,
         } = run;
         let memory = guest.memory.data(&*guest.store);
         let gas = gas_meter.charged(MeterState::from_i64(guest.state));

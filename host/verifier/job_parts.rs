@@ -465,7 +465,8 @@ impl JobParts {
             }
             (ROOT_TREE, Some((runtime, _)), _) => format!("`node module get {runtime}` fetches it"),
             (ROOT_TREE, None, _) if job.world.input().is_stdin() => {
-                "these are the directories of `node exec`; name them by the same --dir".into()
+                "these are the directories of `node exec`; name them by the same --dir, and keep the \
+                files of its --out together".into()
             }
             (ROOT_TREE, None, _) => "these are the program's files; name them by --root".into(),
             (.., Some(model)) => {

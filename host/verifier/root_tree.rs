@@ -1,21 +1,29 @@
 //! `GivenRoot`: the root tree of `--root` or `--dir`, as the run of a proof has read it.
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use parking_lot::Mutex;
 
 use compute_base::digest::Digest;
 use compute_files::job_inputs::JobInputArgs;
-use compute_files::project::{GuestDirectory, Project};
+use compute_files::project::{GuestDirectory, ReadSet, pack_whole, read_for_proof};
 use compute_files::sensitive::SensitiveFiles;
 use compute_files::{PackedDirectory, TreeOrigin, tree};
 use compute_jobs::job::Asset;
-use compute_layout::assets_of;
-use compute_proof::Job;
-use compute_sandbox::ROOT_TREE;
+use compute_layout::{ResultLayout, assets_of};
+use compute_proof::{Job, world_of};
+use compute_sandbox::{ROOT_TREE, WorldVersion};
 
 #[derive(Default)]
-pub struct GivenRoot(Mutex<Option<OpenedRoot>>);
+pub struct GivenRoot(Mutex<OpenedRoots>);
+
+#[derive(Default)]
+struct OpenedRoots {
+    by_digest: HashMap<Digest, OpenedRoot>,
+    /// The tree that has all given files, and so serves each proof.
+    whole: Option<Digest>,
+}
 
 struct OpenedRoot {
     tree: Asset,
@@ -23,7 +31,7 @@ struct OpenedRoot {
 }
 
 impl GivenRoot {
-    /// Reads the tree once, for the first proof. Returns `None` if the user has named no tree.
+    /// Reads the tree of a proof. Returns `None` if the user has named no tree.
     pub fn open(
         &self,
         options: &JobInputArgs,
@@ -32,34 +40,56 @@ impl GivenRoot {
         job: &Job,
     ) -> anyhow::Result<Option<Digest>> {
         let mut opened = self.0.lock();
-        if opened.is_none() {
-            let root = options.assets().find(|(name, _)| *name == ROOT_TREE).map(|(_, path)| path);
-            let named = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, it)| it);
-            let filter = options.tree_filter.clone().unwrap_or_default();
-            let PackedDirectory { archive, origins } = match root {
+        let root = options.assets().find(|(name, _)| *name == ROOT_TREE).map(|(_, path)| path);
+        let named = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, it)| it);
+        let filter = options.tree_filter.clone().unwrap_or_default();
+        let is_on_demand =
+            job.world.input().is_stdin() && world_of(&job.profile) >= Some(WorldVersion::V5);
+        if is_on_demand && root.is_none() && named.is_some() {
+            let read_set = ResultLayout::of_proof(proof).observed();
+            let answer = |filter: &_| ReadSet::answer(&read_set, directories, filter);
+            let tree = read_for_proof(directories, &filter, proof, named, answer);
+            return Ok(match directories {
+                // The tree of a process without directories has only its seed.
+                [] => tree.ok().map(|it| opened.add(it)).filter(|it| named == Some(*it)),
+                _ => Some(opened.add(tree?)),
+            });
+        }
+        if opened.whole.is_none() {
+            let pack = |filter: &_| pack_whole(directories, filter);
+            let tree = match root {
                 Some(root) => tree::read_for_proof(root, &filter, proof, named)?,
                 None if directories.is_empty() => return Ok(None),
-                None => Project::read_for_proof(directories, &filter, proof, named)?,
+                None => read_for_proof(directories, &filter, proof, named, pack)?,
             };
-            *opened = Some(OpenedRoot { tree: Asset::new(archive), origins });
+            opened.whole = Some(opened.add(tree));
         }
-        Ok(opened.as_ref().map(|root| root.tree.digest()))
+        Ok(opened.whole)
     }
 
     pub fn asset_of(&self, digest: &Digest) -> Option<Asset> {
-        self.0.lock().as_ref().map(|root| root.tree.clone()).filter(|it| it.digest() == *digest)
+        self.0.lock().by_digest.get(digest).map(|root| root.tree.clone())
     }
 
     pub fn sources_of(&self, digest: &Digest) -> Option<Vec<PathBuf>> {
         let opened = self.0.lock();
-        let root = opened.as_ref().filter(|root| root.tree.digest() == *digest)?;
-        Some(root.origins.iter().flat_map(TreeOrigin::sources).collect())
+        Some(opened.by_digest.get(digest)?.origins.iter().flat_map(TreeOrigin::sources).collect())
     }
 
     pub fn sensitive_files(&self) -> anyhow::Result<SensitiveFiles> {
-        match &*self.0.lock() {
-            Some(root) => SensitiveFiles::of_tree(root.tree.bytes(), &root.origins),
-            None => Ok(SensitiveFiles::default()),
+        let mut files = SensitiveFiles::default();
+        for root in self.0.lock().by_digest.values() {
+            files.add(SensitiveFiles::of_tree(root.tree.bytes(), &root.origins)?);
         }
+        Ok(files)
+    }
+}
+
+impl OpenedRoots {
+    fn add(&mut self, PackedDirectory { archive, origins }: PackedDirectory) -> Digest {
+        let tree = Asset::new(archive);
+        let digest = tree.digest();
+        self.by_digest.insert(digest, OpenedRoot { tree, origins });
+        digest
     }
 }

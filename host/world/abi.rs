@@ -5,20 +5,23 @@
 //! So whether a call is allowed does not depend on the data. Functions that handle many bytes do so
 //! in pieces, and check for an interrupt (cancellation, deadline) between pieces.
 
+use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::asset::Asset;
+use super::asset::{Asset, root_tree_of};
 use super::decoder_run::DecoderRun;
 use super::gas_meter::GasMeter;
 pub use super::host_return::HostReturn;
 use super::input::ChargedInput;
 use super::interrupt::{ClaimedAmount, HostInterrupt};
-use super::invocation::{Invocation, OutputListener};
+use super::invocation::Invocation;
 use super::memory::{GuestMemory, pieces};
+use super::observed::AnswerSource;
 use super::outcome::Outcome;
 use super::remarks::MetLimits;
-use super::streams::StandardStream;
+use super::streaming::{OutputStream, streamed_bytes_max};
+use super::streams::{LongStreams, StandardStream};
 use super::trace::Tracer;
 use super::world::{OutputSource, World, WorldStart};
 use crate::digest::{Digest, Hasher};
@@ -51,17 +54,24 @@ pub struct HostState {
     pub decoder: Option<Box<DecoderRun>>,
     /// Whether the guest has read the script of a runtime, or its length.
     pub knows_script: bool,
-    /// An engine that streams the output takes this.
-    pub listener: Option<OutputListener>,
+    /// `None` if the output is not streamed.
+    pub stream: Option<OutputStream>,
+    /// Present once the transcript has been too long to keep.
+    pub long_streams: Option<Box<LongStreams>>,
+    pub answers: Option<Box<dyn AnswerSource>>,
+    /// The root tree of a process. It is not among the assets, because its first run has none.
+    pub observed_tree: Option<Asset>,
 }
-
-/// Bytes that a hash over the input reads at a time. They and its state fit in a level-1 cache.
-const HASH_PIECE_BYTES: usize = 16 * 1024;
 
 impl HostState {
     pub fn new(invocation: Invocation) -> Self {
-        let Invocation { input, args, assets, limits, world, control, trace, listener, .. } =
-            invocation;
+        let Invocation { input, args, mut assets, limits, world, control, trace, .. } = invocation;
+        let observed_tree =
+            root_tree_of(&assets).filter(|_| world.settings.is_on_demand()).cloned();
+        if observed_tree.is_some() {
+            assets = assets.iter().filter(|asset| !asset.is_root_tree()).cloned().collect();
+        }
+        let streamed_max = streamed_bytes_max(&world.settings);
         Self {
             input: ChargedInput::new(input),
             args,
@@ -80,8 +90,29 @@ impl HostState {
             double_sums: DoubleSums::default(),
             decoder: None,
             knows_script: false,
-            listener,
+            stream: invocation.listener.map(|listener| OutputStream::new(listener, streamed_max)),
+            long_streams: None,
+            answers: invocation.answers,
+            observed_tree,
         }
+    }
+
+    pub(crate) fn is_on_demand(&self) -> bool {
+        self.world_start.settings.is_on_demand()
+    }
+
+    /// Streams new output to the listener.
+    #[inline]
+    pub fn stream_output(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            stream.flush(&self.output);
+        }
+    }
+
+    /// Logs why the root tree is of no use, and returns the end of the run.
+    pub(crate) fn refuse_root(&mut self, why: &dyn Display) -> HostInterrupt {
+        let logged = self.append_log(format!("root tree: {why}\n").as_bytes());
+        logged.err().unwrap_or(Outcome::BadRootTree.into())
     }
 
     /// Returns the length of an asset, which the guest then knows.
@@ -221,46 +252,6 @@ pub struct HostCall<'a, M: GuestMemory + ?Sized = [u8]> {
 }
 
 impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
-    pub fn input_len(&mut self) -> HostResult<u64> {
-        self.charge(0)?;
-        Ok(self.run.input.bytes())
-    }
-
-    pub fn input_read(&mut self, dst: u32, offset: u64, len: u32) -> HostResult<u32> {
-        self.charge(self.run.input.cost(offset, len.into()))?;
-        let Self { memory, run, .. } = self;
-        let mut target = memory.part(dst, len.into())?;
-        let Some(rest) = run.input.bytes().checked_sub(offset) else { return Ok(0) };
-        let count = rest.min(len.into());
-        target.end = target.start + count;
-        let mut offset = offset;
-        for piece in pieces(target) {
-            run.gas_meter.check_interrupt()?;
-            let piece = memory.overwrite(piece);
-            run.input.read(offset, piece)?;
-            offset += piece.len() as u64;
-        }
-        Ok(count as u32)
-    }
-
-    /// Writes the digest of a range of the input. The host hashed the whole input before the run,
-    /// so the whole range needs no second pass.
-    pub fn input_blake3(&mut self, offset: u64, len: u64, dst: u32) -> HostResult<()> {
-        self.charge_hash(self.run.input.cost(offset, len))?;
-        let Self { memory, run, .. } = self;
-        let target = memory.part(dst, 32)?;
-        let input_len = run.input.bytes();
-        let end =
-            offset.checked_add(len).filter(|end| *end <= input_len).ok_or(Outcome::InputRange)?;
-        let digest = if end - offset == input_len {
-            run.input.digest()
-        } else {
-            hash_input(run, offset..end)?
-        };
-        memory.overwrite(target).copy_from_slice(digest.as_bytes());
-        Ok(())
-    }
-
     pub fn blake3(&mut self, ptr: u32, len: u32, dst: u32) -> HostResult<()> {
         self.charge_hash(len.into())?;
         let Self { memory, run, .. } = self;
@@ -376,12 +367,12 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 
     /// Charges a call that moves `bytes`, before the bytes move.
-    fn charge(&mut self, bytes: u64) -> HostResult<()> {
+    pub(crate) fn charge(&mut self, bytes: u64) -> HostResult<()> {
         self.charge_gas(host_call_gas(bytes))
     }
 
     /// Charges a call that hashes `bytes`, before the hash.
-    fn charge_hash(&mut self, bytes: u64) -> HostResult<()> {
+    pub(crate) fn charge_hash(&mut self, bytes: u64) -> HostResult<()> {
         self.charge_gas(hash_gas(bytes))
     }
 
@@ -389,19 +380,6 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         self.state = self.run.gas_meter.charge(self.state, gas)?;
         Ok(())
     }
-}
-
-fn hash_input(run: &mut HostState, mut part: Range<u64>) -> HostResult<Digest> {
-    let mut hasher = Hasher::default();
-    let mut piece = [0; HASH_PIECE_BYTES];
-    while !part.is_empty() {
-        let count = (part.end - part.start).min(piece.len() as u64) as usize;
-        run.gas_meter.check_interrupt()?;
-        run.input.read(part.start, &mut piece[..count])?;
-        hasher.update(&piece[..count]);
-        part.start += count as u64;
-    }
-    Ok(hasher.finish())
 }
 
 fn hash<M: GuestMemory + ?Sized>(

@@ -23,6 +23,15 @@ pub trait Input: Send {
     /// match the digest.
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), InputError>;
 
+    /// Fetches an input that comes on demand, and has no bytes until then. May be repeated.
+    ///
+    /// # Errors
+    ///
+    /// An error ends the run without a result.
+    fn fetch(&mut self) -> Result<(), InputError> {
+        Ok(())
+    }
+
     /// Returns whether the input has no bytes.
     fn is_empty(&self) -> bool {
         self.len() == 0
@@ -64,6 +73,11 @@ impl ChargedInput {
     /// Returns whether the guest's state can depend on the input.
     pub const fn is_known(&self) -> bool {
         self.is_known.get()
+    }
+
+    /// Must precede each use of an input that comes on demand.
+    pub fn fetch(&mut self) -> Result<(), InputError> {
+        self.input.fetch()
     }
 
     pub fn bytes(&self) -> u64 {

@@ -5,12 +5,11 @@ use std::sync::Arc;
 use super::asset::Asset;
 use super::gas_meter::RunControl;
 use super::input::Input;
+use super::observed::AnswerSource;
+pub use super::streaming::OutputListener;
 use super::trace::TraceWindow;
 use super::world::WorldStart;
 use crate::limits::Limits;
-
-/// Gets each new part of an output.
-pub type OutputListener = Arc<dyn Fn(&[u8]) + Send + Sync>;
 
 /// The input, arguments, assets and limits of one run.
 pub struct Invocation {
@@ -34,6 +33,8 @@ pub struct Invocation {
     pub may_use_snapshot: bool,
     /// Receives the beginning of standard output while the guest writes it.
     pub listener: Option<OutputListener>,
+    /// Answers the questions of a process, in place of its root tree.
+    pub answers: Option<Box<dyn AnswerSource>>,
 }
 
 impl Invocation {
@@ -51,6 +52,7 @@ impl Invocation {
             tenant: Arc::default(),
             may_use_snapshot: true,
             listener: None,
+            answers: None,
         }
     }
 }

@@ -37,6 +37,10 @@ pub mod memory;
 pub mod input;
 // The standard streams as one transcript.
 pub mod streams;
+// Trees of files as tar archives.
+mod archive;
+// The questions of a process, and their answers.
+pub mod observed;
 // The choices that a job pins, and their variation.
 pub mod choice;
 // Files, clock and random bytes of a run.
@@ -45,12 +49,16 @@ pub mod world;
 pub mod remedies;
 // Messages about the limits that a run has reached.
 pub mod remarks;
+// Output that is streamed during a run.
+pub mod streaming;
 // Everything that a host gives to a run.
 pub mod invocation;
 // Results of host functions.
 mod host_return;
 // The host functions.
 pub mod abi;
+// The host functions that read the input.
+mod input_calls;
 // Matrix multiplication, as a host function.
 mod matmul;
 // Convolution, as a host function.

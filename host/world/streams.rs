@@ -7,6 +7,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::digest::Hasher;
+
 pub const HEADER_BYTES: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +38,18 @@ pub fn take_frame<'a>(transcript: &mut &'a [u8]) -> Option<(StandardStream, &'a 
     let (bytes, rest) = rest.split_at_checked(count)?;
     *transcript = rest;
     Some((stream, bytes))
+}
+
+/// The digests that stand for streams which are too long to keep.
+#[derive(Default)]
+pub struct LongStreams(pub [Hasher; 2]);
+
+impl LongStreams {
+    pub fn add(&mut self, mut transcript: &[u8]) {
+        while let Some((stream, bytes)) = take_frame(&mut transcript) {
+            self.0[stream as usize].update(bytes);
+        }
+    }
 }
 
 /// The streams as an output has them. Together they are no longer than their transcript.

@@ -3,12 +3,12 @@
 
 mod errno;
 mod file_time;
-mod file_bytes;
 mod directory;
+mod file_bytes;
 mod tree;
-mod archive;
 mod changes;
 mod builder;
+mod demand;
 mod scratch;
 mod varied;
 
@@ -16,9 +16,10 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
 pub(crate) use self::builder::{WorldBuilder, names};
 pub use self::changes::{FileChange, FirstFiles, TooManyChanges};
+use self::demand::Demand;
+pub(crate) use self::demand::Need;
 pub(crate) use self::directory::{ContentKind, Directory, Inode};
 pub use self::errno::{Errno, errno_of, no_result};
 pub(crate) use self::errno::{WasiFailure, WasiResult};
@@ -26,6 +27,7 @@ pub(crate) use self::file_bytes::FileBytes;
 pub use self::file_time::FileTime;
 pub use self::scratch::ScratchLoss;
 pub use self::tree::{Content, FILE_BYTES_MAX, Files, NODES_MAX, ROOT};
+pub use crate::archive::{ArchiveContent, ArchiveEntry, ArchiveError, ArchiveWriter, read_archive};
 pub use compute_primitives::encoded_world::EncodedWorld;
 pub(crate) use compute_primitives::settings::NAME_BYTES_MAX;
 pub use compute_primitives::settings::{
@@ -72,9 +74,9 @@ pub struct WorldStart {
 }
 
 impl WorldStart {
-    /// Returns the random bytes of the run.
-    fn random(&self, seed: Option<u64>) -> blake3::OutputReader {
-        let key = match (seed, self.random_key) {
+    /// Returns the random bytes of the run. `asked` is the key that a process has got on demand.
+    fn random(&self, seed: Option<u64>, asked: Option<Digest>) -> blake3::OutputReader {
+        let key = match (seed, asked.or(self.random_key)) {
             (Some(seed), _) => Digest::in_domain("compute-host world seed v1", &seed.to_le_bytes()),
             (None, key) => key.unwrap_or_else(|| Digest::of(b"")),
         };
@@ -135,6 +137,9 @@ pub struct World {
     /// The last node that the program has not created itself.
     #[serde(skip)]
     last_job_inode: Inode,
+    /// Present if the files come on demand. Such a world has no snapshot.
+    #[serde(skip)]
+    demand: Option<Box<Demand>>,
 }
 
 impl World {
@@ -152,6 +157,7 @@ impl World {
             knows_input_name: false,
             events: EventCounts::default(),
             last_job_inode: 0,
+            demand: None,
             start,
         };
         // A new tree has space for all of this. A name that cannot be an entry is left out.
@@ -212,6 +218,9 @@ impl World {
     /// Creates the first files and descriptors.
     fn fill(&mut self, assets: &[Asset], now: FileTime) -> Result<(), Errno> {
         let input = match &self.start.settings.clone().input {
+            JobInput::Stdin(_) if self.start.settings.is_on_demand() => {
+                self.files.create_stream(Content::Stdin, now)
+            }
             JobInput::Stdin(_) => self.files.create_stream(Content::Input, now),
             JobInput::File { name, has_alias } => {
                 let [input, out] = self.add_directories(name, assets, now)?;
@@ -333,8 +342,9 @@ impl World {
             seed = seed.map(|seed| self.start.variation.seed(seed));
             self.random = None;
         }
+        let asked = self.demand.as_ref().and_then(|demand| demand.seed);
         let random = self.random.get_or_insert_with(|| {
-            let mut random = self.start.random(seed);
+            let mut random = self.start.random(seed, asked);
             random.set_position(self.random_bytes.unwrap_or(0));
             random
         });

@@ -13,6 +13,7 @@ ENGINE_BYTES_MAX, NAME_BYTES_MAX, PATH_BYTES_MAX, ID_BYTES_MAX = 64, 255, 1_024,
 PROFILES = (
     "95fe2f32aa4045f6673716714a841620364c3aa29a6625e07fbf42d02f8db3cd",
     "558090092ee53641b1a1a1c27cec28d700669c2cb7a27912eb77e40c7f34c1d2",
+    "17b6ae4bd4ab307714ab70f3877a0aa09b1ba10a2da13a46c52630c44bc20b34",
 )
 WORKLOADS = ("transcode", "inference", "module")
 # A setting that follows the names of all assets: docs/wasi.md.

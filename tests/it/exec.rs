@@ -9,6 +9,8 @@ mod previews;
 mod proofs;
 mod exports;
 mod habits;
+mod on_demand;
+mod grants;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -82,6 +84,44 @@ pub fn tool(steps: &str) -> String {
                 text(path),
                 text(content)
             ),
+            ["append", path, content] => format!(
+                "(local.set 0 (call $open {} (i32.const 1) (i64.const 64)))
+                (drop (call $fd_fdstat_set_flags (local.get 0) (i32.const 1)))
+                (call $put (local.get 0) {})",
+                text(path),
+                text(content)
+            ),
+            ["cut", path] => format!(
+                "(drop (call $fd_filestat_set_size (call $open {} (i32.const 0) (i64.const 64))
+                  (i64.const 2)))",
+                text(path)
+            ),
+            ["status", path] => format!(
+                "(if (i32.ge_s (call $open {} (i32.const 9) (i64.const 64)) (i32.const 0))
+                  (then (call $put (i32.const 1) {})))",
+                text(path),
+                text("opened")
+            ),
+            ["length", path] => format!(
+                "(i64.store (i32.const 32) (i64.const 0))
+                (drop (call $fd_seek (call $open {} (i32.const 0) (i64.const 2)) (i64.const 0)
+                  (i32.const 2) (i32.const 32)))
+                {print_result}",
+                text(path)
+            ),
+            ["list", path] => format!(
+                "(if (i32.eqz (call $fd_readdir (call $open {} (i32.const 2) (i64.const 2))
+                  (i32.const 65536) (i32.const 65536) (i64.const 0) (i32.const 32)))
+                  (then (call $put (i32.const 1) (i32.const 65536) (i32.load (i32.const 32)))))",
+                text(path)
+            ),
+            ["hardlink", from, to] => on_path(
+                "path_link",
+                format!("(i32.const 0) {} (i32.const 3) {}", text(from), text(to)),
+            ),
+            ["filter"] => {
+                "(loop (call $copy (i32.const 0)) (br_if 0 (i32.load (i32.const 16))))".into()
+            }
             ["time", path] => format!(
                 "(drop (call $path_filestat_get (i32.const 3) (i32.const 1) {} (i32.const 64)))
                 (call $put (i32.const 1) (i32.const 112) (i32.const 8))",
@@ -106,7 +146,7 @@ pub fn tool(steps: &str) -> String {
             _ => panic!("unknown step `{step}`"),
         };
     }
-    program(&format!("{HELPERS} {data} (func (export \"_start\") {body})"))
+    program(&format!("{HELPERS} {data} (func (export \"_start\") (local i32) {body})"))
 }
 
 /// A change of the files of a test.

@@ -46,6 +46,7 @@ CRATE = {
     "number.txt": "7",
     "src/lib.rs": """
         #[test] fn parse_file() { assert_eq!(std::fs::read_to_string("number.txt").unwrap(), "7"); }
+        #[test] fn fixture() { std::fs::read(concat!(env!("CARGO_MANIFEST_DIR"), "/number.txt")).unwrap(); }
         #[test] fn parse_prints() { println!("out"); eprintln!("err"); }
         #[test] fn fails() { assert_eq!(1, 2); }
     """,
@@ -128,6 +129,12 @@ def test_crate(node: Node) -> None:
     # Cargo names the runner of a failed test, and each runtime describes a trap in its own words.
     failure = f"{cargo} fails -- --nocapture 2>&1 | grep -oE 'left: 1|exit status: 134'"
     compare(node, "crate", CRATE, {f"{cargo} parse -- --nocapture": 0, f"{cargo} -- --list": 0, failure: 0})
+    recipe = re.search(r"(?m)^export CARGO_TARGET.*", (ROOT / "docs/exec.md").read_text())[0]
+    line = f"{recipe.replace('node exec', f'{node.program} exec')}; cargo test --target wasm32-wasip1 "
+    for tests, code, said in ("parse", 0, "2 passed"), ("fixture", 0, "1 passed"), ("fails", 134, "left: 1"):
+        options = {"cwd": node.work / "crate/node", "env": node.env, "capture_output": True, "text": True}
+        ran = subprocess.run(line + tests, shell=True, timeout=5 * TIMEOUT_S, **options)
+        node.expect(ran.returncode == code and said in ran.stdout + ran.stderr, f"the manual's recipe: {ran}")
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@
 //! | `0-backup-manifest`             | a backup's files, until its first use           |
 //! | `config.toml`                   | the settings                                    |
 //! | `price_board.*`                 | the price board                                 |
-//! | `cache/`                        | compiled code, outputs, and temporary files     |
+//! | `cache/`                        | compiled code, outputs, reads, temporary files  |
 //! | `state/proofs*`                 | finished proofs (`runner::proof_store`)         |
 //! | `state/accepted/`               | tasks (`tasks::store`)                          |
 //! | `state/courier/`                | bundles, credit and peers (`courier::store`)    |

@@ -1,6 +1,6 @@
 //! The output `changes` of a guest, as changes of its user's files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
@@ -10,10 +10,11 @@ use anyhow::Context as _;
 use super::options::ExecArgs;
 use crate::print_error;
 use compute_files::left_out::first_of;
-use compute_files::project::{Project, ProjectMount};
+use compute_files::project::{FormerEntry, Project, ProjectMount};
+use compute_interface::exclude::ExcludePatterns;
 use compute_runner::RunResult;
 use compute_sandbox::process::{
-    LINKS, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, SeparateStreams, WRITTEN,
+    LINKS, LONG_STDOUT, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, SeparateStreams, WRITTEN,
 };
 use compute_sandbox::{ArchiveContent, read_archive};
 
@@ -36,6 +37,9 @@ pub struct GuestChange<'a> {
 
 /// The entries of an output.
 pub struct ChangesArchive<'a>(TreeEntries<'a>);
+
+/// The state of each changed path at the end; `None` for one that is removed.
+pub struct LastEntries<'p, 'a>(BTreeMap<&'p Path, Option<TreeEntry<'a>>>);
 
 impl<'a> ChangesArchive<'a> {
     pub fn of(result: &'a RunResult) -> anyhow::Result<Self> {
@@ -72,9 +76,13 @@ impl<'a> ChangesArchive<'a> {
         }
     }
 
-    /// Returns the changes in the order of their paths.
-    pub fn changes(&self, project: &'a Project) -> anyhow::Result<Vec<GuestChange<'a>>> {
-        let first = entries_of(&project.tree.archive)?;
+    /// Returns whether only digests stand for the streams.
+    pub fn has_long_streams(&self) -> bool {
+        self.0.contains_key(Path::new(LONG_STDOUT))
+    }
+
+    /// Returns the state of each path that the output names.
+    pub fn last_entries(&self, project: &Project) -> LastEntries<'_, 'a> {
         let mut last: BTreeMap<&Path, Option<TreeEntry<'a>>> = BTreeMap::new();
         for (name, entry) in &self.0 {
             let mut names = name.iter();
@@ -93,25 +101,59 @@ impl<'a> ChangesArchive<'a> {
                 _ => continue,
             };
         }
-        // All that was below a directory is gone with it.
-        let is_gone = |path: &&PathBuf| {
-            let mut above = path.ancestors().skip(1).filter_map(|above| last.get(above));
-            above.any(|entry| *entry != Some(TreeEntry::Directory))
-        };
-        let gone = Vec::from_iter(first.keys().filter(is_gone));
-        last.extend(gone.into_iter().map(|path| (path.as_path(), None)));
+        LastEntries(last)
+    }
+}
 
+impl<'a> LastEntries<'_, 'a> {
+    /// Returns whether the guest has changed an entry of the start. All that was below a directory
+    /// is gone with it.
+    pub fn changes(&self, path: &Path) -> bool {
+        let mut above = path.ancestors().skip(1).filter_map(|above| self.0.get(above));
+        self.0.contains_key(path) || above.any(|entry| *entry != Some(TreeEntry::Directory))
+    }
+
+    /// Returns the changes in the order of their paths.
+    pub fn compare(
+        &self,
+        first: &TreeEntries<'a>,
+        project: &'a Project,
+        discarded: &ExcludePatterns,
+    ) -> anyhow::Result<Vec<GuestChange<'a>>> {
+        let gone = first.keys().map(PathBuf::as_path).filter(|path| self.changes(path));
         let mut changes = Vec::new();
-        for (path, after) in last {
-            let before = first.get(path).cloned();
+        for path in BTreeSet::from_iter(gone.chain(self.0.keys().copied())) {
+            let (before, after) = (first.get(path).cloned(), self.0.get(path).cloned().flatten());
             if before != after || matches!(after, Some(TreeEntry::File(_))) {
                 let outside = || format!("the guest has changed `/{}`", path.display());
-                let (mount, below) = project.mount_of(path).with_context(outside)?;
-                changes.push(GuestChange { mount, below: below.to_owned(), before, after });
+                let found = project.mount_of(path).filter(|(it, _)| !it.directory.is_read_only);
+                let (mount, below) = found.with_context(outside)?;
+                let change = GuestChange { mount, below: below.to_owned(), before, after };
+                if !is_matched(discarded, below, change.is_of_directory()) {
+                    changes.push(change);
+                }
             }
         }
         Ok(changes)
     }
+}
+
+/// Returns whether a pattern matches a path below a mount, or a directory above it.
+pub fn is_matched(patterns: &ExcludePatterns, below: &Path, is_directory: bool) -> bool {
+    let mut paths = below.ancestors().take_while(|path| !path.is_empty());
+    paths.any(|path| patterns.excludes(path, is_directory || path != below))
+}
+
+pub fn first_entries(former: &BTreeMap<PathBuf, FormerEntry>) -> TreeEntries<'_> {
+    let entries = former.iter().map(|(path, former)| {
+        let entry = match former {
+            FormerEntry::File(bytes) => TreeEntry::File(bytes),
+            FormerEntry::Directory => TreeEntry::Directory,
+            FormerEntry::Link(target) => TreeEntry::Link(target.clone().into_bytes()),
+        };
+        (path.clone(), entry)
+    });
+    entries.collect()
 }
 
 impl GuestChange<'_> {
@@ -120,12 +162,16 @@ impl GuestChange<'_> {
         self.mount.shown(&self.below)
     }
 
+    pub fn is_of_directory(&self) -> bool {
+        [&self.before, &self.after].contains(&&Some(TreeEntry::Directory))
+    }
+
     pub fn differs(&self) -> bool {
         self.before != self.after
     }
 }
 
-pub fn entries_of(archive: &[u8]) -> anyhow::Result<TreeEntries<'_>> {
+fn entries_of(archive: &[u8]) -> anyhow::Result<TreeEntries<'_>> {
     let mut entries = BTreeMap::new();
     if archive.is_empty() {
         return Ok(entries);

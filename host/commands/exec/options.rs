@@ -18,14 +18,26 @@ pub struct ExecArgs {
     /// The program (.wasm, .wat, .py, .js or a stored module). Each word after it is its argument
     #[arg(required = true, trailing_var_arg = true, value_name = "PROGRAM [ARG]")]
     program_and_args: Vec<OsString>,
-    /// Give the guest a private copy of this directory, without `.git`; `.` is its working
-    /// directory; may be repeated
-    #[arg(long = "dir", value_name = "HOST[::GUEST]")]
+    /// Give the guest a private view of this directory, with an empty `.git`; `.` is its working
+    /// directory, and `ro` makes it read-only; may be repeated
+    #[arg(long = "dir", value_name = "HOST[::GUEST[::ro]]")]
     #[arg(value_parser = OsStringValueParser::new().try_map(GuestDirectory::parse))]
     pub(super) directories: Vec<GuestDirectory>,
     /// Leave the matches out of the directories, in the syntax of .gitignore; may be repeated
     #[arg(long, value_name = "PATTERN", requires = "directories")]
     pub(super) exclude: Vec<String>,
+    /// Let the guest use the hidden, ignored files that match, such as `.env`; may be repeated
+    #[arg(long, value_name = "PATTERN", requires = "directories")]
+    pub(super) allow_secret: Vec<String>,
+    /// Drop the changes that match, such as those of `__pycache__`; may be repeated
+    #[arg(long, value_name = "PATTERN", requires = "directories")]
+    discard: Vec<String>,
+    /// List what the guest has read, listed, examined, and looked for in vain
+    #[arg(long, requires = "directories")]
+    pub(super) reads: bool,
+    /// Exit with 1 if the guest would change anything
+    #[arg(long, requires = "directories", conflicts_with = "write")]
+    pub(super) check: bool,
     /// Print the changes of the guest as a unified diff, after its output
     #[arg(long, requires = "directories")]
     pub(super) diff: bool,
@@ -47,8 +59,8 @@ pub struct ExecArgs {
     /// Run the guest again, even if its result is known
     #[arg(long)]
     pub(super) no_cache: bool,
-    /// Save the result in DIR, as PROGRAM.proof and PROGRAM.output; with --write, as the pack
-    /// PROGRAM.JOB.proof.zip, which also has the former files
+    /// Save the result in DIR, as PROGRAM.proof, .output and .observed; with --write, as the pack
+    /// PROGRAM.JOB.proof.zip, which also has the files that were read
     #[arg(short, long, value_name = "DIR")]
     pub(super) out: Option<PathBuf>,
     #[command(flatten)]
@@ -60,12 +72,13 @@ Examples:
   cat names.txt | node exec sort.wasm -r
   node exec --dir . --diff fmt.wasm -w src
   node exec --dir . --write fmt.wasm -w src
-  node exec --dir . --dir ../lib::/lib --exclude target --env CC build.wasm
+  node exec --dir . --check fmt.wasm -w src
+  node exec --dir . --dir ../sdk::/usr::ro --env CC build.wasm
   CARGO_TARGET_WASM32_WASIP1_RUNNER='node exec' cargo test --target wasm32-wasip1
 
-Standard input is read to its end, and only if the guest uses it. An unchanged repeat is replayed
-from the cache, unless the guest has read an unpinned seed or clock. Within an hour of a preview,
---write makes the changes of that preview, or refuses.
+Standard input is read to its end, and only if the guest reads it. A run is replayed from the cache
+if all that the guest has observed is unchanged, unless that is an unpinned seed or clock. Within an
+hour of a preview, --write makes the changes of that preview, or refuses.
 
 Exit codes: that of the guest, or else 124 a limit, 125 an error of the node, 130 interrupted, 134 a
 trap, 141 a closed pipe.";
@@ -83,6 +96,10 @@ impl ExecArgs {
         ExcludePatterns::of_option("--write-hidden", &self.write_hidden)
     }
 
+    pub(super) fn discarded_patterns(&self) -> anyhow::Result<ExcludePatterns> {
+        ExcludePatterns::of_option("--discard", &self.discard)
+    }
+
     /// Returns the variables as a job has them. One that this process lacks is not inherited.
     pub(super) fn environment(&self) -> Vec<u8> {
         let with_value = |variable: &String| match variable.contains('=') {
@@ -98,8 +115,9 @@ impl ExecArgs {
     }
 
     /// Refuses each mistake that would otherwise show only after the run.
-    pub(super) fn check(&self) -> anyhow::Result<()> {
+    pub(super) fn validate(&self) -> anyhow::Result<()> {
         self.hidden_patterns()?;
+        self.discarded_patterns()?;
         ensure!(self.program() != "-", "standard input is the guest's; name the program's file");
         ensure!(
             self.out.as_deref() != Some(Path::new("-")),

@@ -14,7 +14,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use serde::{Deserialize, Serialize};
 
-use super::changes::{ChangesArchive, GuestChange, TreeEntry, entries_of};
+use super::changes::{ChangesArchive, GuestChange, TreeEntries, TreeEntry};
 use super::job::ProcessJob;
 use super::options::ExecArgs;
 use compute_base::digest::{Digest, Hasher};
@@ -25,14 +25,14 @@ use compute_files::project::Project;
 use compute_layout::assets_of;
 use compute_proof::SliceProof;
 use compute_runner::batch::BatchJob;
-use compute_sandbox::process::NODES_MAX;
+use compute_sandbox::process::OBSERVED_MAX;
 use compute_sandbox::{ROOT_TREE, SeedAndTime};
 
 /// Time for which a preview binds `--write`.
 const LIFETIME: Duration = Duration::from_secs(60 * 60);
 
 /// Longest record: two numbers for each file of a guest, and a few more.
-const RECORD_BYTES_MAX: u64 = 32 * NODES_MAX as u64;
+const RECORD_BYTES_MAX: u64 = 32 * OBSERVED_MAX as u64;
 
 const REMEDY: &str = "preview it again, by the same command without --write";
 
@@ -44,6 +44,10 @@ pub struct PreviewSlot {
 /// A finished run, with the changes of its guest.
 pub struct FinishedExec<'a> {
     pub project: &'a Project,
+    /// The entries that the guest has read or changed, as they were.
+    pub first: &'a TreeEntries<'a>,
+    /// The fresh seed, if the guest has read one.
+    pub seed: Option<Digest>,
     pub proof: &'a SliceProof,
     pub log: &'a [u8],
     pub archive: &'a ChangesArchive<'a>,
@@ -52,7 +56,7 @@ pub struct FinishedExec<'a> {
 
 #[derive(Serialize, Deserialize)]
 pub struct Preview {
-    seed: Option<u64>,
+    pub seed: Option<Digest>,
     time_unix_ms: u64,
     /// Digest of the program, its variables and its standard input.
     program: Digest,
@@ -65,11 +69,16 @@ pub struct Preview {
 
 impl PreviewSlot {
     /// Returns `None` for a command without directories, which can write nothing.
-    pub fn of(args: &ExecArgs, job: &ProcessJob, state: &Path) -> anyhow::Result<Option<Self>> {
-        if job.project.mounts.is_empty() {
+    pub fn of(
+        args: &ExecArgs,
+        job: &ProcessJob,
+        project: &Project,
+        state: &Path,
+    ) -> anyhow::Result<Option<Self>> {
+        if project.mounts.is_empty() {
             return Ok(None);
         }
-        let mounts = job.project.mounts.iter().map(|it| [&it.real, &it.directory.guest]);
+        let mounts = project.mounts.iter().map(|it| [&it.real, &it.directory.guest]);
         let mounts = Vec::from_iter(mounts.flatten().map(|path| path.as_os_str().as_bytes()));
         let command = (mounts, &job.request.job.args.0, args.pins.pins());
         let name = Digest::of(&postcard::to_vec(&command)?);
@@ -127,33 +136,29 @@ impl Preview {
         let job = run.proof.job();
         let scripts = assets_of(job).filter(|(name, _)| *name != ROOT_TREE).map(|(_, it)| it);
         let program = (job.module, Vec::from_iter(scripts), job.world.environment, job.input);
-        let entries = entries_of(&run.project.tree.archive)?;
         Ok(Self {
-            seed: job.world.seed,
+            seed: run.seed,
             time_unix_ms: job.world.time_unix_ms,
             program: Digest::of(&postcard::to_vec(&program)?),
             result: run.digest(),
-            files: entries.iter().filter_map(|(path, entry)| hashes_of(path, entry)).collect(),
+            files: run.first.iter().filter_map(|(path, entry)| hashes_of(path, entry)).collect(),
         })
     }
 
-    /// Gives a job the seed and the time of the preview.
+    /// Gives a job the time of the preview.
     pub fn pin(&self, job: &mut BatchJob) {
-        job.world.seed = self.seed;
         job.world.time_unix_ms = self.time_unix_ms;
         job.unpinned = SeedAndTime::default();
     }
 
-    /// Refuses a project in which a file has changed since the preview.
-    pub fn check_files(&self, project: &Project) -> anyhow::Result<()> {
+    /// Refuses a run for which a file has changed since the preview.
+    fn check_files(&self, run: &FinishedExec<'_>) -> anyhow::Result<()> {
         let mut changed = Vec::new();
-        for (path, entry) in entries_of(&project.tree.archive)? {
-            let content = hashes_of(&path, &entry).map(|(_, content)| content);
+        for (path, entry) in run.first {
+            let content = hashes_of(path, entry).map(|(_, content)| content);
             let former = self.files.get(&short_hash(path.as_os_str().as_bytes()));
-            if former.is_some_and(|former| Some(*former) != content)
-                && let Some((mount, below)) = project.mount_of(&path)
-            {
-                changed.push(mount.shown(below).display().to_string());
+            if former.is_some_and(|former| Some(*former) != content) {
+                changed.push(run.project.shown(path).display().to_string());
             }
         }
         ensure!(changed.is_empty(), refusal(&format!("{} changed", first_of(&changed))));
@@ -162,6 +167,7 @@ impl Preview {
 
     /// Refuses a run that differs from the preview.
     pub fn check_run(&self, run: &FinishedExec<'_>) -> anyhow::Result<()> {
+        self.check_files(run)?;
         let Self { program, result, .. } = Self::of(run)?;
         if program != self.program {
             bail!(refusal("the program, a variable or standard input changed"));
@@ -215,7 +221,7 @@ fn hashes_of(path: &Path, entry: &TreeEntry<'_>) -> Option<(u64, u64)> {
 }
 
 /// 64 bits keep the record of a large project small. Its result is compared by a whole digest.
-fn short_hash(bytes: &[u8]) -> u64 {
+pub fn short_hash(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(Digest::of(bytes).as_bytes().as_chunks().0[0])
 }
 

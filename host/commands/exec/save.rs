@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
+use super::host::ProcessHost;
 use super::job::ProcessJob;
 use super::options::ExecArgs;
 use crate::print_error;
@@ -14,9 +15,9 @@ use crate::result_files::ResultFiles;
 use compute_base::digest::Digest;
 use compute_files::inputs::{InputFile, InputFilter};
 use compute_files::privacy::private_outside;
-use compute_files::project::Project;
+use compute_files::project::ReadSet;
 use compute_files::sensitive::SensitiveFiles;
-use compute_files::{NewFiles, Spool};
+use compute_files::{NewFiles, Spool, TreeOrigin};
 use compute_layout::ResultLayout;
 use compute_remote::Session;
 use compute_runner::RunAnswer;
@@ -32,32 +33,40 @@ const JOB_DIGITS: usize = 12;
 pub struct SavedResult<'a> {
     pub args: &'a ExecArgs,
     pub job: &'a ProcessJob,
+    pub host: &'a ProcessHost,
     pub answer: &'a RunAnswer,
     pub session: &'a Session,
-}
-
-/// Refuses a project whose pack would have sensitive files. The guest need not run for that.
-pub fn check_pack(args: &ExecArgs, project: &Project) -> anyhow::Result<()> {
-    if !args.makes_pack() || args.disclosure.with_sensitive {
-        return Ok(());
-    }
-    let files = SensitiveFiles::of_tree(&project.tree.archive, &project.tree.origins)?;
-    files.refuse("the pack of --out", "leave them out with --exclude PATTERN")
 }
 
 impl SavedResult<'_> {
     pub fn write(&self, out: &Path) -> anyhow::Result<()> {
         if !self.args.write {
-            // The guest may have copied or changed any file that it got.
-            let sources = Vec::from_iter(self.job.project.tree.sources());
-            let private = private_outside(sources.iter().map(PathBuf::as_path), out);
-            return self.write_files(out, self.new_files().private_if(private.is_some()));
+            // The guest may have copied any file that it has read.
+            let sources = self.sources();
+            let is_private = private_outside(sources.iter().map(PathBuf::as_path), out).is_some();
+            self.write_files(out, self.new_files().private_if(is_private))?;
+            return self.write_read_set(out, is_private);
         }
         // A pack may have the only copy of the former files, so that of another job stays.
         let job = self.answer.result.proof.job().digest().to_string();
         let proof = ResultLayout::of_input(out, self.args.program()).proof();
         let pack = proof.with_extension(format!("{job:.JOB_DIGITS$}.proof.zip"));
         self.write_pack(&pack).with_context(|| format!("cannot save `{}`", pack.display()))
+    }
+
+    fn sources(&self) -> Vec<PathBuf> {
+        self.host.reader.origins().iter().flat_map(TreeOrigin::sources).collect()
+    }
+
+    /// Saves what `verify` needs to make the root tree again.
+    fn write_read_set(&self, out: &Path, is_private: bool) -> anyhow::Result<()> {
+        let path = ResultLayout::of_input(out, self.args.program()).observed();
+        let read_set = ReadSet::of(&self.host.reader);
+        let new_files = self.new_files().private_if(is_private || read_set.seed.is_some());
+        match self.host.reader.needs_tree() {
+            true => new_files.write(&path, &serde_json::to_vec(&read_set)?),
+            false => new_files.remove(&path),
+        }
     }
 
     fn new_files(&self) -> NewFiles {
@@ -73,12 +82,20 @@ impl SavedResult<'_> {
     }
 
     fn write_pack(&self, pack: &Path) -> anyhow::Result<()> {
-        let (program, world) = (self.args.program(), &self.job.request.job.world);
+        let (program, reader) = (self.args.program(), &self.host.reader);
+        let root = reader.root_tree()?.unwrap_or_default();
+        if !self.args.disclosure.with_sensitive {
+            let files = SensitiveFiles::of_tree(&root, &reader.origins())?;
+            files.refuse("the pack of --out", "leave them out with --exclude PATTERN")?;
+        }
         let scratch = tempfile::tempdir().context("cannot create a directory; set TMPDIR")?;
         self.write_files(scratch.path(), self.new_files())?;
         let input = scratch.path().join("stdin");
-        std::fs::hard_link(&self.job.input, &input)
-            .or_else(|_| std::fs::copy(&self.job.input, &input).map(drop))?;
+        let has_input = !self.answer.result.proof.job().world.input().is_withheld();
+        match self.host.input.as_ref().filter(|_| has_input) {
+            Some(file) => std::fs::copy(file, &input).map(drop)?,
+            None => std::fs::write(&input, "")?,
+        }
         let held = HeldFiles {
             proof: ResultLayout::of_input(scratch.path(), program).proof(),
             inputs: vec![input],
@@ -86,16 +103,17 @@ impl SavedResult<'_> {
             outputs: Vec::new(),
         };
         let mut spool = Spool::default();
-        let parts = self.job_parts(&mut spool)?;
+        let mut parts = self.job_parts(&mut spool)?;
+        parts.packed.insert(Digest::of(&root), spool.keep(&root)?);
         let with_environment = self.args.disclosure.with_environment();
         let options = PackOptions { is_complete: false, with_environment };
         let signers = Signers::new(self.session, None)?;
         let evidence = Evidence::read(held, &parts)?;
         let mut contents = PackContents::of_proof(&evidence, &signers, &parts, options)?;
 
-        let mut named = Vec::from_iter(self.job.project.tree.sources());
+        let mut named = self.sources();
         named.push(program.to_owned());
-        named.extend((!world.input.is_withheld()).then(|| "/dev/stdin".into()));
+        named.extend(has_input.then(|| "/dev/stdin".into()));
         let disclosure = Disclosure {
             noun: "pack",
             named,
@@ -103,7 +121,8 @@ impl SavedResult<'_> {
             with_hidden: false,
             is_from_pack: true,
         };
-        let listing = write_pack(&mut contents, &disclosure, pack, self.new_files())?.listing;
+        let new_files = self.new_files().private_if(reader.read_seed().is_some());
+        let listing = write_pack(&mut contents, &disclosure, pack, new_files)?.listing;
         print_error("saved", &format_args!("{}, which has:", pack.display()));
         Ok(io::stderr().write_all(listing.as_bytes())?)
     }

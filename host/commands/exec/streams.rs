@@ -5,19 +5,17 @@ use std::io::{self, IsTerminal as _, Write as _};
 
 use anyhow::Context as _;
 
-use super::changes::ChangesArchive;
 use super::diff::escaped;
 use crate::print;
-use compute_remote::{BatchClient, run_one_streamed};
-use compute_runner::RunAnswer;
-use compute_runner::batch::BatchRequest;
-use compute_sandbox::process::{StandardStream, take_frame};
+use compute_sandbox::process::{SeparateStreams, StandardStream, take_frame};
 
-/// The streams arrive several times: from the run without standard input, from the run with it, and
-/// with each result. All are beginnings of the same bytes, because runs are deterministic.
+/// The streams arrive several times: from the guest or from the record of its last run, and with
+/// its result. All are beginnings of the same bytes, because runs are deterministic.
 pub struct StreamPrinter {
     stdout: StreamReplay,
     stderr: StreamReplay,
+    /// The beginning of a frame.
+    unfinished: Vec<u8>,
 }
 
 struct StreamReplay {
@@ -35,37 +33,34 @@ impl StreamPrinter {
         Self {
             stdout: replay(has_diff && io::stdout().is_terminal()),
             stderr: replay(has_diff && io::stderr().is_terminal()),
+            unfinished: Vec::new(),
         }
     }
 
-    /// Runs a guest, and prints its streams meanwhile. Those of a known result come with it.
-    pub async fn follow(
-        &mut self,
-        client: &BatchClient,
-        request: BatchRequest,
-    ) -> anyhow::Result<RunAnswer> {
-        self.rewind();
-        let mut transcript = Vec::new();
-        let written = |part: &[u8]| {
-            transcript.extend_from_slice(part);
-            let mut rest = &transcript[..];
-            while let Some((stream, bytes)) = take_frame(&mut rest) {
-                self.print(stream, bytes)?;
-            }
-            transcript.drain(..transcript.len() - rest.len());
-            Ok(())
-        };
-        let answer = run_one_streamed(client, request, written).await?.result?;
-        self.rewind();
-        for (stream, bytes) in ChangesArchive::of(&answer.result)?.streams().stretches() {
+    /// Prints the next piece of a transcript.
+    pub fn print_transcript(&mut self, piece: &[u8]) -> anyhow::Result<()> {
+        let mut transcript = std::mem::take(&mut self.unfinished);
+        transcript.extend_from_slice(piece);
+        let mut rest = &transcript[..];
+        while let Some((stream, bytes)) = take_frame(&mut rest) {
             self.print(stream, bytes)?;
         }
-        Ok(answer)
+        transcript.drain(..transcript.len() - rest.len());
+        self.unfinished = transcript;
+        Ok(())
     }
 
-    fn rewind(&mut self) {
+    /// Prints the rest of the streams of a result.
+    pub fn finish(&mut self, streams: &SeparateStreams) -> anyhow::Result<()> {
+        self.rewind();
+        streams.stretches().into_iter().try_for_each(|(stream, bytes)| self.print(stream, bytes))
+    }
+
+    /// Expects the streams from their beginning.
+    pub fn rewind(&mut self) {
         self.stdout.arrived = 0;
         self.stderr.arrived = 0;
+        self.unfinished.clear();
     }
 
     fn print(&mut self, stream: StandardStream, bytes: &[u8]) -> anyhow::Result<()> {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
 
-use super::changes::{GuestChange, TreeEntry, entries_of};
+use super::changes::{GuestChange, TreeEntry, is_matched};
 use super::interrupts;
 use super::options::ExecArgs;
 use super::preview::FinishedExec;
@@ -27,6 +27,8 @@ use compute_write_back::{
 
 /// The directory in which `node` looks for its config, and so for programs to trust.
 const LOCAL_DATA: &str = "node-data";
+
+const PYTHON_CACHE: &str = "__pycache__";
 
 const SHARED_READ_BITS: u32 = 0o044;
 const SHARED_USE_BITS: u32 = 0o055;
@@ -74,7 +76,7 @@ impl<'a> CheckedChanges<'a> {
         records: &PlanRecords,
     ) -> anyhow::Result<Option<Self>> {
         let allowed = allowed_changes(run, &args.hidden_patterns()?).map_err(refused)?;
-        let Some(mut checked) = Self::planned(&allowed, run.project, records)? else {
+        let Some(mut checked) = Self::planned(&allowed, run, records)? else {
             return Ok(None);
         };
         // A refusal must not replace the pack of an earlier command.
@@ -86,11 +88,11 @@ impl<'a> CheckedChanges<'a> {
 
     fn planned(
         changes: &[&GuestChange<'a>],
-        project: &Project,
+        run: &FinishedExec<'_>,
         records: &PlanRecords,
     ) -> anyhow::Result<Option<Self>> {
         let Some(top) = common_directory(changes) else { return Ok(None) };
-        let (target, view) = (records.target(top.to_owned()), ProjectView::new(project, top)?);
+        let (target, view) = (records.target(top.to_owned()), ProjectView::new(run, top));
         let mut plan = plan_of(changes, top)?;
         let sides = changes.iter().flat_map(|change| [&change.before, &change.after]).flatten();
         let contents = sides.map(content).collect();
@@ -124,8 +126,7 @@ pub fn path_with_own_mode(
     records: &PlanRecords,
 ) -> anyhow::Result<Option<String>> {
     let changes = Vec::from_iter(run.changes.iter().filter(|change| change.differs()));
-    let Some(CheckedChanges { plan, view, .. }) =
-        CheckedChanges::planned(&changes, run.project, records)?
+    let Some(CheckedChanges { plan, view, .. }) = CheckedChanges::planned(&changes, run, records)?
     else {
         return Ok(None);
     };
@@ -214,25 +215,39 @@ fn objection(
     project: &Project,
 ) -> Option<String> {
     let GuestChange { mount, below, before, after } = change;
-    let mut sides = [before, after].into_iter().flatten();
-    let is_directory = sides.clone().any(|entry| *entry == TreeEntry::Directory);
-    if sides.any(|entry| matches!(entry, TreeEntry::Link(_))) {
+    let is_directory = change.is_of_directory();
+    if [before, after].into_iter().flatten().any(|entry| matches!(entry, TreeEntry::Link(_))) {
         return Some("a link is never written, replaced or removed; do that yourself".into());
     }
     if *below == Path::new("") {
         return Some("a directory of --dir stays; give --dir the one above it".into());
     }
-    if let Some(why) = project.omits(mount, below, is_directory) {
-        return Some(format!("left out of the guest's directory: {why}"));
-    }
     let paths = || below.ancestors().take_while(|path| !path.is_empty());
+    if let Some(why) = project.omits(mount, below, is_directory) {
+        let top = paths().filter(|path| project.omits(mount, path, true).is_some()).last();
+        let discard = discard_option(below, top.unwrap_or(below));
+        return Some(format!("left out of the guest's directory: {why}; {discard}"));
+    }
     let needs_option = |path: &&Path| is_hidden(path) || path.ends_with(LOCAL_DATA);
     let hidden_top = paths().filter(needs_option).last()?;
-    let is_named = paths().any(|path| hidden.excludes(path, is_directory || path != below));
-    (!is_named).then(|| {
-        let pattern = shell_word(Path::new("/").join(hidden_top));
-        format!("it could run code outside the sandbox; if --diff shows no harm, add `--write-hidden {pattern}`")
+    (!is_matched(hidden, below, is_directory)).then(|| {
+        let (discard, pattern) = (discard_option(below, hidden_top), anchored(hidden_top));
+        format!(
+            "it could run code outside the sandbox; {discard}, or if --diff shows no harm, add \
+            `--write-hidden {pattern}`"
+        )
     })
+}
+
+/// Returns the advice to drop a change, with all others below `top`.
+fn discard_option(below: &Path, top: &Path) -> String {
+    let is_cache = below.iter().any(|name| name == PYTHON_CACHE);
+    let pattern = if is_cache { PYTHON_CACHE.to_owned() } else { anchored(top) };
+    format!("`--discard {pattern}` drops the change")
+}
+
+fn anchored(below: &Path) -> String {
+    shell_word(Path::new("/").join(below))
 }
 
 /// Returns the deepest directory that has the mounts of all changes.
@@ -242,16 +257,16 @@ fn common_directory<'a>(changes: &[&GuestChange<'a>]) -> Option<&'a Path> {
 }
 
 impl ProjectView {
-    fn new(project: &Project, top: &Path) -> anyhow::Result<Self> {
+    fn new(run: &FinishedExec<'_>, top: &Path) -> Self {
         let mut first = HashMap::new();
-        for (guest, entry) in entries_of(&project.tree.archive)? {
-            let real = project.mount_of(&guest).map(|(mount, below)| mount.real.join(below));
-            if let Some(Ok(path)) = real.map(|real| plan_path(&real, top, &entry)) {
-                let (bytes, blake3) = (content(&entry).len() as u64, digest(&entry));
+        for (guest, entry) in run.first {
+            let real = run.project.mount_of(guest).map(|(mount, below)| mount.real.join(below));
+            if let Some(Ok(path)) = real.map(|real| plan_path(&real, top, entry)) {
+                let (bytes, blake3) = (content(entry).len() as u64, digest(entry));
                 first.insert(path.clone(), StepFile { path, bytes, blake3, modified_unix_ms: 0 });
             }
         }
-        Ok(Self { first, top: top.to_owned() })
+        Self { first, top: top.to_owned() }
     }
 }
 

@@ -44,6 +44,8 @@ pub struct BatchOptions {
     pub policy: Option<PolicyChoice>,
     /// Whether the output of a single slice is streamed while its guest writes it.
     pub is_streamed: bool,
+    /// The directory of the [`CommandLink`](crate::command_link::CommandLink) of a process.
+    pub link: Option<Binary>,
 }
 
 /// A slice file, under its name in messages.

@@ -19,6 +19,7 @@ use crate::error::SandboxError;
 use crate::snapshot::SnapshotWanted;
 use compute_world::limits::HELD_BYTES_MAX;
 use compute_world::limits::Limits;
+use compute_world::observed::Question;
 use compute_world::outcome::Outcome;
 use compute_world::world::{SeedAndTime, WorldSettings};
 
@@ -58,6 +59,8 @@ pub struct StartRun {
     pub assets: Vec<AssetHeader>,
     /// Whether the output is streamed to the host while the guest writes it.
     pub is_streamed: bool,
+    /// Whether the host answers questions, and has the input only on demand.
+    pub has_answers: bool,
     /// Absent for the default settings.
     pub world: Option<WorldSettings>,
     pub random_key: Option<[u8; 32]>,
@@ -134,6 +137,10 @@ pub enum WorkerMessage {
     /// The common snapshot is complete. The host shall store it, and then write one byte. Only then
     /// does the guest get its input, so that no input can change what is stored.
     Prepared,
+    /// The host shall send the answer with [`Channel::send_answer`].
+    Ask(Question),
+    /// The host shall fetch the input, and send its length and its digest.
+    FetchInput,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -230,6 +237,25 @@ impl<S: Read + Write> Channel<S> {
 
     pub fn wait_for_signal(&mut self) -> io::Result<()> {
         self.stream.read_exact(&mut [0])
+    }
+
+    /// Sends an answer. It does not pass through the window, which may have a part of the input.
+    pub fn send_answer(&mut self, answer: &[u8]) -> io::Result<()> {
+        self.queue(&(answer.len() as u64))?;
+        if answer.len() as u64 <= INLINE_BYTES_MAX {
+            self.outgoing.extend_from_slice(answer);
+            return self.flush();
+        }
+        self.flush()?;
+        self.stream.get_mut().write_all(answer)
+    }
+
+    pub fn receive_answer(&mut self) -> io::Result<Vec<u8>> {
+        let len = self.receive::<u64>()? as usize;
+        let mut answer = Vec::new();
+        answer.try_reserve_exact(len)?;
+        answer.resize(len, 0);
+        self.stream.read_exact(&mut answer).map(|()| answer)
     }
 
     /// Receives a message.

@@ -27,14 +27,15 @@ use crate::error::{SandboxError, WorkerError};
 use crate::mapped::{MappedFiles, is_mapped};
 use crate::priority::Priority;
 use crate::snapshot::{SNAPSHOT_BYTES_MAX, SnapshotKey, SnapshotWanted, snapshot_file};
-use crate::streaming::streamed_bytes_max;
 use crate::worker::{Hello, HelloError};
 use compute_world::asset::Asset;
 use compute_world::interrupt::InputError;
 use compute_world::invocation::{Invocation, OutputListener};
 use compute_world::limits::{Limits, Usage};
+use compute_world::observed::AnswerSource;
 use compute_world::outcome::Outcome;
 use compute_world::run::{Execution, GuestEnd, LastState};
+use compute_world::streaming::streamed_bytes_max;
 use compute_world::world::WorldSettings;
 
 /// A worker process. Dropping it kills the process and waits for its end.
@@ -263,6 +264,7 @@ impl WorkerProcess {
             tenant: _,
             may_use_snapshot,
             listener,
+            answers,
         } = invocation;
         let known = std::mem::take(&mut self.assets);
         let header = |asset: &Asset| AssetHeader {
@@ -280,6 +282,7 @@ impl WorkerProcess {
             args_bytes: args.len() as u64,
             assets: assets.iter().map(header).collect(),
             is_streamed: listener.is_some(),
+            has_answers: answers.is_some(),
             world: (*world.settings != WorldSettings::default()).then(|| (*world.settings).clone()),
             random_key: world.random_key.map(|key| *key.as_bytes()),
             unpinned: world.unpinned,
@@ -313,24 +316,25 @@ impl WorkerProcess {
         if start.has_first_part {
             feed.prepare_next(WindowHalf::Second);
         }
-        self.serve(
-            &mut feed,
-            limits,
-            listener.as_ref(),
-            streamed_bytes_max(&world.settings, &limits),
-        )
+        let streamed_max = streamed_bytes_max(&world.settings);
+        self.serve(&mut feed, answers, limits, listener.as_ref(), streamed_max)
     }
 
-    /// Gives the worker its input, and the listener the output, until the run has ended.
+    /// Serves the worker's requests, and gives the listener the output, until the run has ended.
     fn serve(
         &mut self,
         feed: &mut InputFeed<'_>,
+        mut answers: Option<Box<dyn AnswerSource>>,
         limits: Limits,
         listener: Option<&OutputListener>,
         streamed_bytes_max: usize,
     ) -> Result<GuestEnd, WorkerFailure> {
         let mut streamed_bytes = 0;
         loop {
+            if answers.is_some() {
+                // The worker may have waited for a pipe of the command.
+                self.channel.stream().excuse_wait();
+            }
             match self.channel.receive()? {
                 WorkerMessage::Wrote(output) => {
                     streamed_bytes += output.len();
@@ -345,6 +349,17 @@ impl WorkerProcess {
                     if is_sequential {
                         feed.prepare_next(half.other());
                     }
+                }
+                WorkerMessage::Ask(question) => {
+                    let answer = answers.as_mut().map(|source| source.answer(&question));
+                    let answer = answer.transpose()?.flatten();
+                    let answer = answer.ok_or_else(|| invalid("a question has no answer"))?;
+                    self.channel.send_answer(&answer)?;
+                }
+                WorkerMessage::FetchInput => {
+                    feed.input.fetch()?;
+                    self.channel.queue(&(feed.input.len(), feed.input.digest().as_bytes()))?;
+                    self.channel.flush()?;
                 }
                 WorkerMessage::Prepared => {
                     self.common.iter().for_each(|common| common.save());

@@ -116,6 +116,11 @@ impl WatchedStream {
         self.watch = Watch { preparing, ..Watch::of_run(self.group, control, gas_max, threads) };
     }
 
+    /// Keeps the time since the last check from counting as idle.
+    pub fn excuse_wait(&mut self) {
+        self.watch.watchdog.skip_to_now();
+    }
+
     /// Ends the watch over a run.
     pub fn end_run(&mut self) {
         let cached_tokens = self.shared.numbers().cached_tokens.swap(0, Ordering::Relaxed);

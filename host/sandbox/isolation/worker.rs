@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::fs::File;
 use std::io;
-use std::ops::Range;
 use std::os::fd::{AsFd as _, FromRawFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::sync::Arc;
@@ -16,8 +15,9 @@ use sendfd::RecvWithFd as _;
 
 use super::channel::{
     Channel, HAS_MAPPED, HAS_SNAPSHOT, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES, RunEnd, RunFault,
-    STREAMED_CHUNK_BYTES, StartRun, WindowHalf, WorkerMessage, input_part, invalid,
+    StartRun, WorkerMessage, invalid,
 };
+use super::from_host::{HostAnswers, HostInput, WorkerChannel, pass_on};
 use super::shared::{SharedMemory, Side};
 use super::zygote::serve_copies;
 use crate::compiler::Compiler;
@@ -34,8 +34,7 @@ use compute_world::asset::{Asset, SharedBytes};
 use compute_world::decoder_run::DecoderResources;
 use compute_world::gas_meter::RunControl;
 use compute_world::gate::Admitted;
-use compute_world::input::{Input, NoInput};
-use compute_world::interrupt::InputError;
+use compute_world::input::NoInput;
 use compute_world::invocation::{Invocation, OutputListener};
 use compute_world::limits::Limits;
 use compute_world::world::WorldStart;
@@ -45,8 +44,6 @@ use compute_world::world::WorldStart;
 /// have reserved. The rest is for the memory of a run that begins from a snapshot, with its guards,
 /// and for two maps of the snapshot. Mapped assets are added.
 const BOUNDS: Bounds = Bounds { cpu_seconds: u64::MAX, memory_bytes: (8 + 5 + 2 * 4) << 30 };
-
-type WorkerChannel = Channel<File>;
 
 const IDLER: &str =
     "(module (memory (export \"memory\") 1) (func (export \"run\") (result i32) (i32.const 0)))";
@@ -303,7 +300,7 @@ impl Worker<'_> {
         let deadline = start.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         let args = channel.receive_bytes(start.args_bytes)?;
         let mut assets = Vec::new();
-        for header in start.assets {
+        for header in &start.assets {
             let digest = Digest::from(header.digest);
             let mut asset = match self.assets.get(&digest) {
                 _ if header.is_sent => {
@@ -317,19 +314,8 @@ impl Worker<'_> {
         }
         self.assets = assets.iter().map(|asset| (asset.digest(), asset.clone())).collect();
         let is_short = start.input_bytes <= INLINE_BYTES_MAX;
-        let input = HostInput {
-            len: start.input_bytes,
-            digest: start.input_digest.into(),
-            held: if is_short { channel.receive_bytes(start.input_bytes)? } else { Vec::new() },
-            window: if start.has_first_part {
-                input_part(start.input_bytes, 0, false)
-            } else {
-                0..0
-            },
-            half: WindowHalf::First,
-            shared: channel.shared.clone(),
-            channel: self.channel.clone(),
-        };
+        let held = if is_short { channel.receive_bytes(start.input_bytes)? } else { Vec::new() };
+        let input = HostInput::new(&start, held, channel.shared.clone(), self.channel.clone());
         let world = WorldStart {
             settings: start.world.unwrap_or_default().into(),
             random_key: start.random_key.map(Digest::from),
@@ -340,8 +326,10 @@ impl Worker<'_> {
             let channel = self.channel.clone();
             Arc::new(move |output: &[u8]| pass_on(&channel, output)) as OutputListener
         });
+        let answers = start.has_answers.then(|| Box::new(HostAnswers(self.channel.clone())) as _);
         let invocation = Invocation {
             world,
+            answers,
             listener,
             args: args.into(),
             assets: assets.into(),
@@ -356,72 +344,4 @@ fn wait_until_stored(channel: &mut WorkerChannel) -> io::Result<()> {
     channel.queue(&WorkerMessage::Prepared)?;
     channel.flush()?;
     channel.wait_for_signal()
-}
-
-/// Sends output of a guest that still runs to the host.
-fn pass_on(channel: &Mutex<WorkerChannel>, output: &[u8]) {
-    let mut channel = channel.lock();
-    for part in output.chunks(STREAMED_CHUNK_BYTES) {
-        let message = WorkerMessage::Wrote(part.to_vec());
-        // If the host has gone, the end of the run shows it.
-        let _ = channel.queue(&message).and_then(|()| channel.flush());
-    }
-}
-
-/// The input of a run. The host reads it, and checks that it has not changed.
-struct HostInput {
-    len: u64,
-    digest: Digest,
-    /// All bytes, if they arrived with the run.
-    held: Vec<u8>,
-    /// The part of the input that is in a half of the shared window.
-    window: Range<u64>,
-    half: WindowHalf,
-    shared: Arc<SharedMemory>,
-    channel: Arc<Mutex<WorkerChannel>>,
-}
-
-impl HostInput {
-    fn request(&mut self, offset: u64) -> io::Result<()> {
-        let is_sequential = offset == self.window.end && !self.window.is_empty();
-        let part = input_part(self.len, offset, is_sequential);
-        self.window = 0..0;
-        self.half = self.half.other();
-        let mut channel = self.channel.lock();
-        let (offset, bytes) = (part.start, (part.end - part.start) as u32);
-        channel.queue(&WorkerMessage::ReadInput { offset, bytes, half: self.half })?;
-        channel.flush()?;
-        channel.wait_for_signal()?;
-        self.window = part;
-        Ok(())
-    }
-}
-
-impl Input for HostInput {
-    fn len(&self) -> u64 {
-        self.len
-    }
-
-    fn digest(&self) -> Digest {
-        self.digest
-    }
-
-    fn read(&mut self, mut offset: u64, mut buffer: &mut [u8]) -> Result<(), InputError> {
-        if self.len == self.held.len() as u64 {
-            buffer.copy_from_slice(&self.held[offset as usize..][..buffer.len()]);
-            return Ok(());
-        }
-        while !buffer.is_empty() {
-            if !self.window.contains(&offset) {
-                self.request(offset)?;
-            }
-            let count = buffer.len().min((self.window.end - offset) as usize);
-            let (filled, rest) = buffer.split_at_mut(count);
-            let start = self.half.start() + (offset - self.window.start) as usize;
-            self.shared.read_window(start, filled);
-            offset += count as u64;
-            buffer = rest;
-        }
-        Ok(())
-    }
 }

@@ -50,6 +50,11 @@ impl Watchdog {
         self
     }
 
+    /// Ignores the time since the last check.
+    pub fn skip_to_now(&mut self) {
+        self.last_check = Instant::now();
+    }
+
     /// Checks the process. Returns why it should be ended, if it should.
     pub fn check(&mut self) -> Option<Timeout> {
         let now = Instant::now();

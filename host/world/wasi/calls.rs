@@ -7,7 +7,7 @@ use crate::abi::{HostCall, HostState};
 use crate::interrupt::HostInterrupt;
 use crate::memory::{GuestMemory, pieces};
 use crate::outcome::Outcome;
-use crate::world::{Errno, WasiFailure, WasiResult, World, check_clock};
+use crate::world::{Errno, Need, WasiFailure, WasiResult, World, check_clock};
 use compute_meter::host_call_gas;
 
 /// Name of the program, as its first argument.
@@ -138,6 +138,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn random_get(&mut self, ptr: u32, len: u32) -> WasiResult<()> {
         self.pay(len.into(), random_gas(len.into()))?;
+        self.observe(Need::Seed)?;
         let Self { memory, run, .. } = self;
         for piece in pieces(memory.part(ptr, len.into())?) {
             run.gas_meter.check_interrupt()?;

@@ -16,6 +16,8 @@ use compute_meter::{MeterState, output_gas};
 /// Names at the top of the archive.
 pub const STDOUT: &str = "stdout";
 pub const STDERR: &str = "stderr";
+pub const LONG_STDOUT: &str = "stdout.blake3";
+pub const LONG_STDERR: &str = "stderr.blake3";
 pub const ORDER: &str = "order";
 pub const WRITTEN: &str = "written";
 pub const LINKS: &str = "links";
@@ -25,6 +27,11 @@ pub const SCRATCH: &str = "scratch";
 /// Bytes by which the archive of the streams can exceed their transcript: three headers, the
 /// padding of three files, and the end.
 const STREAMS_OVERHEAD_BYTES: u64 = 4_096;
+
+/// Longest transcript of a process that its output has. A longer one leaves only digests, and then
+/// passes through memory in smaller parts.
+const KEPT_BYTES_MAX: u64 = 16 << 20;
+const PASSING_BYTES_MAX: u64 = 128 << 10;
 
 /// Gas to compare one file or directory with its first state.
 const COMPARISON_GAS: u64 = 256;
@@ -47,9 +54,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             run.gas_meter.check_interrupt()?;
             let bytes = memory.read(piece);
             let more = HEADER_BYTES + bytes.len();
-            if (run.output.len() + more) as u64 + STREAMS_OVERHEAD_BYTES > run.limits.output_bytes {
-                return Err(Outcome::OutputLimit.into());
-            }
+            run.make_room_in_transcript(more)?;
             run.output.try_reserve(more).map_err(|_| HostInterrupt::HostMemory)?;
             run.output.extend(stream.header(bytes.len()).ok_or(HostInterrupt::HostMemory)?);
             run.output.extend_from_slice(bytes);
@@ -59,11 +64,49 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 }
 
 impl HostState {
+    fn make_room_in_transcript(&mut self, more: usize) -> HostResult<()> {
+        let length = (self.output.len() + more) as u64;
+        let room = self.limits.output_bytes.checked_sub(STREAMS_OVERHEAD_BYTES);
+        let room = room.filter(|room| length <= *room || self.is_on_demand());
+        let room = room.ok_or(Outcome::OutputLimit)?;
+        let kept_max = match self.long_streams {
+            Some(_) => PASSING_BYTES_MAX,
+            // The other half is for the written files.
+            None => KEPT_BYTES_MAX.min(room / 2),
+        };
+        if self.is_on_demand() && length > kept_max {
+            self.pass_transcript_on();
+        }
+        Ok(())
+    }
+
+    /// Streams and hashes the transcript, and empties it.
+    fn pass_transcript_on(&mut self) {
+        if let Some(stream) = &mut self.stream {
+            stream.drain(&self.output);
+        }
+        self.long_streams.get_or_insert_default().add(&self.output);
+        self.output.clear();
+    }
+
+    /// Returns the names and the bytes of the files that stand for the streams.
+    fn stream_files(&mut self) -> Vec<(&'static str, Vec<u8>)> {
+        if self.long_streams.is_some() {
+            self.pass_transcript_on();
+        }
+        if let Some(long) = &self.long_streams {
+            let digests = long.0.iter().map(|hasher| format!("{}\n", hasher.finish()).into_bytes());
+            return [LONG_STDOUT, LONG_STDERR].into_iter().zip(digests).collect();
+        }
+        let SeparateStreams { output, error, order } = SeparateStreams::of_transcript(&self.output);
+        vec![(STDOUT, output), (STDERR, error), (ORDER, order)]
+    }
+
     /// Replaces the transcript of a guest that has exited by the archive, and returns its gas.
     pub(crate) fn finish_with_changes(&mut self, state: MeterState) -> HostResult<u64> {
         let nodes = self.world.as_ref().map_or(0, |world| world.files.nodes());
         let state = self.gas_meter.charge(state, nodes as u64 * COMPARISON_GAS)?;
-        let streams = SeparateStreams::of_transcript(&self.output);
+        let streams = self.stream_files();
         let mut scratch = Vec::new();
         let mut entries = entries_of(&streams);
         if let Some(world) = &self.world {
@@ -83,7 +126,7 @@ impl HostState {
     /// Does the same for a guest that was stopped. Its files may be incomplete, so it leaves only
     /// its streams, for which the limit has room.
     pub(crate) fn keep_only_streams(&mut self) -> HostResult<()> {
-        let streams = SeparateStreams::of_transcript(&self.output);
+        let streams = self.stream_files();
         self.output = self.archive_of(entries_of(&streams))?;
         Ok(())
     }
@@ -145,10 +188,9 @@ fn add_changes<'a>(
     listed.map_err(|_| Outcome::OutputLimit.into())
 }
 
-fn entries_of(streams: &SeparateStreams) -> Vec<OutputEntry<'_>> {
-    let files = [(STDOUT, &streams.output), (STDERR, &streams.error), (ORDER, &streams.order)];
-    let files = files.into_iter().filter(|(_, bytes)| !bytes.is_empty());
-    files.map(|(name, bytes)| (name.to_owned(), Some(&bytes[..]))).collect()
+fn entries_of<'a>(streams: &'a [(&str, Vec<u8>)]) -> Vec<OutputEntry<'a>> {
+    let files = streams.iter().filter(|(_, bytes)| !bytes.is_empty());
+    files.map(|(name, bytes)| ((*name).to_owned(), Some(&bytes[..]))).collect()
 }
 
 struct BoundedBytes {

@@ -4,8 +4,8 @@ use crate::abi::{HostCall, HostState};
 use crate::choice::Choice;
 use crate::memory::GuestMemory;
 use crate::world::{
-    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, FileTime, Inode, OutputSource, ROOT,
-    WasiResult,
+    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, FileTime, Inode, Need, OutputSource,
+    ROOT, WasiResult, WorldVersion,
 };
 
 /// File types, as `wasi_snapshot_preview1` numbers them.
@@ -26,6 +26,8 @@ pub const READ_RIGHT: u64 = 1 << 1;
 pub const WRITE_RIGHT: u64 = 1 << 6;
 /// The right to list a directory. Programs take a file that has it for one that can be read.
 const LIST_RIGHT: u64 = 1 << 14;
+/// The rights that no directory has: to seek, tell, write, allocate, and set the size.
+const FILE_RIGHTS: u64 = 1 << 2 | 1 << 5 | WRITE_RIGHT | 1 << 8 | 1 << 22;
 
 /// Bytes by which a file grows for each unit of gas. They need new memory of the host.
 pub const NEW_BYTES_PER_UNIT: u64 = 8;
@@ -35,7 +37,7 @@ pub const fn file_type(kind: ContentKind) -> u8 {
         ContentKind::Directory => DIRECTORY,
         ContentKind::Link => SYMBOLIC_LINK,
         ContentKind::Null | ContentKind::Random => CHARACTER_DEVICE,
-        ContentKind::Pipe => UNKNOWN,
+        ContentKind::Pipe | ContentKind::Stdin => UNKNOWN,
         _ => REGULAR_FILE,
     }
 }
@@ -47,8 +49,8 @@ impl HostState {
         match &self.world().files.node(inode).content {
             // The length of the log depends on a limit that is not part of the job.
             Content::Directory(_) | Content::Log | Content::Null | Content::Random => 0,
-            Content::Pipe(_) => 0,
-            Content::File(bytes) => bytes.len() as u64,
+            Content::Pipe(_) | Content::Stdin => 0,
+            Content::File(bytes) => bytes.size(),
             Content::Link(target) => target.len() as u64,
             Content::Input => self.input.bytes(),
             Content::Output => self.output.len() as u64,
@@ -63,6 +65,7 @@ impl HostState {
     pub(crate) fn end_of(&mut self, inode: Inode) -> u64 {
         match self.kind(inode) {
             ContentKind::Random => u64::MAX,
+            ContentKind::Stdin => self.input.bytes(),
             _ => self.size(inode),
         }
     }
@@ -104,13 +107,13 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let Descriptor { inode, position, .. } = *self.run.world().descriptor(fd)?;
         match self.run.kind(inode) {
             ContentKind::Directory => return Err(Errno::BadFile.into()),
-            ContentKind::Pipe => return Err(Errno::SeekOnPipe.into()),
+            ContentKind::Pipe | ContentKind::Stdin => return Err(Errno::SeekOnPipe.into()),
             _ => {}
         }
         let base = match whence {
             0 => 0,
             1 => position,
-            2 => self.run.size(inode),
+            2 => self.observe(Need::Attributes(inode)).map(|()| self.run.size(inode))?,
             _ => return Err(Errno::Invalid.into()),
         };
         let position =
@@ -140,7 +143,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let Descriptor { inode, flags, can_read, can_write, .. } = *world.descriptor(fd)?;
         let node = world.files.node(inode);
         let missing = if node.is_directory() {
-            0
+            if world.start.settings.version >= WorldVersion::V5 { FILE_RIGHTS } else { 0 }
         } else {
             let [read, write] = [(can_read, READ_RIGHT), (can_write, WRITE_RIGHT)]
                 .map(|(can, right)| if can { 0 } else { right });
@@ -171,11 +174,15 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn fd_filestat_get(&mut self, fd: u32, result: u32) -> WasiResult<()> {
         self.pay(64, 0)?;
         let inode = self.run.world().descriptor(fd)?.inode;
+        self.observe(Need::Attributes(inode))?;
         let status = self.run.status(inode);
         self.write_bytes(result, &status)
     }
 
     pub fn fd_filestat_set_size(&mut self, fd: u32, bytes: u64) -> WasiResult<()> {
+        if bytes > 0 {
+            self.observe_open(fd, Need::Content)?;
+        }
         let inode = self.run.world().descriptor(fd).map(|it| it.inode);
         let size = inode.map_or(0, |inode| self.run.size(inode));
         self.pay(bytes.min(FILE_BYTES_MAX).saturating_sub(size), 0)?;
@@ -201,6 +208,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     }
 
     pub fn fd_allocate(&mut self, fd: u32, offset: u64, bytes: u64) -> WasiResult<()> {
+        self.observe_open(fd, Need::Attributes)?;
         let inode = self.run.world().descriptor(fd).map(|it| it.inode);
         let size = inode.map_or(0, |inode| self.run.size(inode));
         match offset.checked_add(bytes) {
@@ -247,11 +255,13 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         if self.run.world().files.node(inode).is_read_only() {
             return Err(Errno::ReadOnly.into());
         }
+        self.observe(Need::Attributes(inode))?;
         // The output `changes` has no times, so a file with a new one counts as written.
         if modified.is_some()
             && self.run.world_start.settings.output == OutputSource::Changes
             && self.run.kind(inode) == ContentKind::File
         {
+            self.observe(Need::Content(inode))?;
             self.charge_copy(inode)?;
             self.run.world().files.own_bytes(inode)?;
         }

@@ -4,7 +4,7 @@ use super::files::file_type;
 use crate::abi::HostCall;
 use crate::choice::Choice;
 use crate::memory::GuestMemory;
-use crate::world::{ContentKind, Directory, Inode, WasiResult};
+use crate::world::{ContentKind, Directory, Inode, Need, WasiResult};
 
 /// Gas to find the position in a directory where a listing begins.
 const LISTING_GAS: u64 = 256;
@@ -38,6 +38,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         result: u32,
     ) -> WasiResult<()> {
         self.pay(len.into(), LISTING_GAS + u64::from(len) / ENTRY_BYTES * ENTRY_GAS)?;
+        self.observe_open(fd, Need::Listing)?;
         let world = self.run.world();
         let inode = world.descriptor(fd)?.inode;
         let has_order = world.read_directory(inode)?.list(0).nth(1).is_some();

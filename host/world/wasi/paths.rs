@@ -1,10 +1,12 @@
 //! Calls on paths. A path begins at a directory that is open, and never leads above it.
 
+use super::demand::NODE_GAS;
 use super::files::{FLAGS, READ_RIGHT, WRITE_RIGHT};
 use crate::abi::HostCall;
 use crate::memory::GuestMemory;
 use crate::world::{
-    Content, ContentKind, Descriptor, Errno, FileBytes, Inode, NAME_BYTES_MAX, ROOT, WasiResult,
+    Content, ContentKind, Descriptor, Errno, FileBytes, Inode, NAME_BYTES_MAX, Need, ROOT,
+    WasiResult, WorldVersion,
 };
 
 /// Maximum bytes of a path, and of a link's target.
@@ -12,9 +14,8 @@ const PATH_BYTES_MAX: u64 = 4_096;
 /// Most symbolic links on the way of one path.
 const LINKS_MAX: usize = 40;
 
-/// Gas for each component of a path, for each directory above one that moves, and for a new node.
+/// Gas for each component of a path, and for each directory above one that moves.
 pub const COMPONENT_GAS: u64 = 128;
-pub const NODE_GAS: u64 = 256;
 
 /// Flag of a lookup that follows a symbolic link at the end of its path.
 const FOLLOW: u32 = 1;
@@ -31,6 +32,8 @@ enum LastName {
     Existing,
     /// The call writes something new there, so an alias gives way.
     New,
+    /// The same, except that the alias of a device stays.
+    NewOrDevice,
 }
 
 /// The directory entry to which a path resolves.
@@ -112,12 +115,19 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 _ => {}
             }
             let is_last = rest.is_empty();
+            self.observe(Need::Name(parent, &name))?;
             self.run.world().read_directory(parent)?;
             let files = &self.run.world().files;
             let directory = files.directory(parent)?;
-            let node = match is_last && last == LastName::New {
-                true => files.find_in_the_way(directory, &name),
-                false => directory.find(&name),
+            let found = directory.find(&name);
+            let is_device =
+                |inode| matches!(files.node(inode).content, Content::Null | Content::Random);
+            let node = match last {
+                LastName::NewOrDevice if found.is_some_and(is_device) => found,
+                LastName::New | LastName::NewOrDevice if is_last => {
+                    files.find_in_the_way(directory, &name)
+                }
+                _ => found,
             };
             let content = node.map(|node| &self.run.world().files.node(node).content);
             if let Some(Content::Link(target)) = content
@@ -200,7 +210,13 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let is_followed = lookup & FOLLOW != 0 && !(is_created && is_exclusive);
         // SQLite opens an existing database with `CREATE`, for reading and writing.
         let is_new = is_created && (is_exclusive || is_truncated || rights & READ_RIGHT == 0);
-        let last = if is_new { LastName::New } else { LastName::Existing };
+        let last = match is_new {
+            true if self.run.world_start.settings.version >= WorldVersion::V5 => {
+                LastName::NewOrDevice
+            }
+            true => LastName::New,
+            false => LastName::Existing,
+        };
         let resolved = self.lookup(fd, &path, is_followed, last)?;
         let (can_read, can_write) = (rights & READ_RIGHT != 0, rights & WRITE_RIGHT != 0);
         // Nothing changes if no descriptor is left for the file.
@@ -222,6 +238,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 )?
             }
         };
+        let is_read_only = self.run.world().files.node(inode).is_read_only();
         match self.run.kind(inode) {
             ContentKind::Directory if (can_write && !only_directory) || is_truncated => {
                 return Err(Errno::IsDirectory.into());
@@ -229,6 +246,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             ContentKind::Directory => {}
             _ if only_directory || resolved.is_directory => return Err(Errno::NotDirectory.into()),
             ContentKind::Link => return Err(Errno::TooManyLinks.into()),
+            ContentKind::File if is_read_only && (can_write || is_truncated) => {
+                return Err(Errno::ReadOnly.into());
+            }
             ContentKind::File if is_truncated => {
                 let world = self.run.world();
                 let now = world.now();
@@ -255,6 +275,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let path = self.path(ptr, len)?;
         self.charge_gas(8)?;
         let inode = self.found(fd, &path, lookup)?;
+        self.observe(Need::Attributes(inode))?;
         let status = self.run.status(inode);
         self.write_bytes(result, &status)
     }
@@ -302,6 +323,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let resolved = self.lookup(fd, &path, false, LastName::Existing)?;
         let (parent, name) = resolved.entry()?;
         let inode = resolved.existing()?;
+        self.observe(Need::Listing(inode))?;
         let world = self.run.world();
         if !world.files.node(inode).is_directory() {
             return Err(Errno::NotDirectory.into());
@@ -350,6 +372,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         if world.files.node(inode).is_directory() && self.is_within(to.parent, inode)? {
             return Err(Errno::Invalid.into());
         }
+        self.observe_whole(inode)?;
+        to.node.map_or(Ok(()), |replaced| self.observe(Need::Listing(replaced)))?;
         Ok(self.run.world().files.rename(from.parent, &from.name, to.parent, &to.name, now)?)
     }
 
@@ -381,6 +405,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         if to.is_directory {
             return Err(Errno::NoEntry.into());
         }
+        self.observe(Need::Content(inode))?;
         let world = self.run.world();
         let now = world.now();
         Ok(world.files.link(to.parent, &to.name, inode, now)?)

@@ -2,7 +2,7 @@
 
 use crate::abi::HostCall;
 use crate::memory::GuestMemory;
-use crate::world::{ContentKind, Errno, WasiResult, check_clock};
+use crate::world::{ContentKind, Errno, Need, WasiResult, check_clock};
 
 /// Most subscriptions of one call.
 const SUBSCRIPTIONS_MAX: u32 = 4_096;
@@ -57,6 +57,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                     Err(error) => happened.push(event(CLOCK, error as u16, 0)),
                 },
                 kind @ (READ | WRITE) => {
+                    self.observe_open(number(16) as u32, Need::Attributes)?;
                     let ready = self.readable(number(16) as u32, kind);
                     let (error, bytes) = ready.map_or_else(|errno| (errno as u16, 0), |it| (0, it));
                     happened.push(event(kind, error, bytes));
@@ -98,8 +99,10 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     /// Returns the bytes that are left to read from a descriptor, or 1 for one to write to.
     fn readable(&mut self, fd: u32, kind: u8) -> Result<u64, Errno> {
         let descriptor = *self.run.world().descriptor(fd)?;
-        if self.run.kind(descriptor.inode) == ContentKind::Directory {
-            return Err(Errno::BadFile);
+        match self.run.kind(descriptor.inode) {
+            ContentKind::Directory => return Err(Errno::BadFile),
+            ContentKind::Stdin => return Ok(1),
+            _ => {}
         }
         let end = self.run.end_of(descriptor.inode);
         Ok(if kind == READ { end.saturating_sub(descriptor.position) } else { 1 })

@@ -1,12 +1,12 @@
 //! The root tree, which the first call of WASI unpacks and pays for.
 
-use super::paths::{COMPONENT_GAS, NODE_GAS};
+use super::demand::NODE_GAS;
+use super::paths::COMPONENT_GAS;
 use crate::abi::{HostCall, HostResult};
 use crate::asset::{Asset, root_tree_of};
 use crate::format::{NotAModule, format_of};
 use crate::interrupt::HostInterrupt;
 use crate::memory::GuestMemory;
-use crate::outcome::Outcome;
 use crate::world::{
     ArchiveEntry, ArchiveError, Errno, FileTime, WorldBuilder, names, read_archive,
 };
@@ -41,6 +41,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         }
         let (start, assets) = (self.run.world_start.clone(), self.run.assets.clone());
         self.charge_gas(assets.len() as u64 * NODE_GAS)?;
+        if start.settings.is_on_demand() {
+            return self.begin_on_demand();
+        }
         let mut builder = WorldBuilder::new(start, &assets);
         if let Some(root) = root_tree_of(&assets) {
             self.unpack(root, &mut builder)?;
@@ -73,8 +76,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
                 format!("`{path}` {reason}")
             }
         };
-        self.run.append_log(format!("root tree: {message}\n").as_bytes())?;
-        Err(Outcome::BadRootTree.into())
+        Err(self.run.refuse_root(&message))
     }
 
     fn add_entry(

@@ -7,7 +7,7 @@ use crate::choice::Choice;
 use crate::interrupt::HostInterrupt;
 use crate::memory::{GuestMemory, pieces};
 use crate::world::{
-    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, FileBytes, Inode, WasiResult,
+    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, Inode, Need, WasiResult, WorldVersion,
 };
 
 /// Most buffers of one call.
@@ -74,8 +74,19 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         read: u32,
     ) -> WasiResult<()> {
         let buffers = self.buffers(buffers, count)?;
+        self.refuse_pipe(fd, ContentKind::Stdin)?;
         let count = self.read_at(fd, &buffers, offset)?;
         self.write_bytes(read, &(count as u32).to_le_bytes())
+    }
+
+    /// Refuses a transfer at an offset if the descriptor is a pipe of this kind.
+    fn refuse_pipe(&mut self, fd: u32, pipe: ContentKind) -> WasiResult<()> {
+        let inode = self.run.world().descriptor(fd).map(|it| it.inode);
+        if inode.is_ok_and(|inode| self.run.kind(inode) == pipe) {
+            self.pay(0, 0)?;
+            return Err(Errno::SeekOnPipe.into());
+        }
+        Ok(())
     }
 
     /// Reads a file from `position` on into the buffers. Returns the number of bytes.
@@ -83,11 +94,17 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let wanted: u64 = buffers.iter().map(|(_, len)| u64::from(*len)).sum();
         let descriptor = self.run.world().descriptor(fd).copied();
         let kind = descriptor.map(|it| self.run.kind(it.inode));
-        let is_input = kind == Ok(ContentKind::Input);
+        let is_input = matches!(kind, Ok(ContentKind::Input | ContentKind::Stdin));
+        if is_input {
+            self.run.input.fetch().map_err(HostInterrupt::from)?;
+        }
         let cost = if is_input { self.run.input.cost(position, wanted) } else { wanted };
         let is_random = kind == Ok(ContentKind::Random);
         self.pay(cost, if is_random { random_gas(wanted) } else { 0 })?;
         let descriptor = descriptor?;
+        if descriptor.can_read {
+            self.observe(if is_random { Need::Seed } else { Need::Content(descriptor.inode) })?;
+        }
         let end = self.run.end_of(descriptor.inode);
         if kind == Ok(ContentKind::Directory) {
             return Err(Errno::IsDirectory.into());
@@ -135,11 +152,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         written: u32,
     ) -> WasiResult<()> {
         let buffers = self.buffers(buffers, count)?;
-        let inode = self.run.world().descriptor(fd).map(|it| it.inode);
-        if inode.is_ok_and(|inode| self.run.kind(inode) == ContentKind::Pipe) {
-            self.pay(0, 0)?;
-            return Err(Errno::SeekOnPipe.into());
-        }
+        self.refuse_pipe(fd, ContentKind::Pipe)?;
         let (_, count) = self.write_at(fd, &buffers, offset)?;
         self.write_bytes(written, &(count as u32).to_le_bytes())
     }
@@ -155,12 +168,14 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let count: u64 = buffers.iter().map(|(_, len)| u64::from(*len)).sum();
         self.pay(count, 0)?;
         let Descriptor { inode, flags, can_write, .. } = *self.run.world().descriptor(fd)?;
-        if !can_write {
+        let is_directory = self.run.kind(inode) == ContentKind::Directory;
+        if !can_write || is_directory && self.run.world_start.settings.version >= WorldVersion::V5 {
             return Err(Errno::BadFile.into());
         }
         if count > u64::from(u32::MAX) {
             return Err(Errno::Invalid.into());
         }
+        self.observe(Need::Content(inode))?;
         let size = self.run.size(inode);
         let start = if flags & APPEND == 0 { position } else { size };
         let end = start.checked_add(count).ok_or(Errno::FileTooBig)?;
@@ -219,8 +234,8 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     /// Charges the copy of a file from an archive, which its first change needs.
     pub(crate) fn charge_copy(&mut self, inode: Inode) -> WasiResult<()> {
-        if let Content::File(packed @ FileBytes::Packed(..)) =
-            &self.run.world().files.node(inode).content
+        if let Content::File(packed) = &self.run.world().files.node(inode).content
+            && packed.is_shared()
         {
             let bytes = packed.len() as u64;
             self.pay(bytes, bytes / NEW_BYTES_PER_UNIT)?;
@@ -254,7 +269,7 @@ fn read_node(run: &mut HostState, inode: Inode, at: u64, target: &mut [u8]) -> W
         return Ok(());
     }
     let source: &[u8] = match &world.files.node(inode).content {
-        Content::Input => {
+        Content::Input | Content::Stdin => {
             gas_meter.check_interrupt()?;
             return Ok(input.read(at, target).map_err(HostInterrupt::from)?);
         }

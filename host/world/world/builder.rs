@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use super::archive::{ArchiveContent, ArchiveError, read_archive};
 use super::changes::FirstFiles;
 use super::directory::{ContentKind, Inode};
 use super::errno::Errno;
@@ -14,6 +13,7 @@ use super::file_bytes::FileBytes;
 use super::file_time::FileTime;
 use super::tree::{Content, ROOT};
 use super::{PROCESS_ASSETS, World, WorldStart, WorldVersion, is_file_name};
+use crate::archive::{ArchiveContent, ArchiveError, read_archive};
 use crate::asset::{Asset, named_assets};
 
 pub(crate) struct WorldBuilder {
@@ -137,6 +137,9 @@ impl WorldBuilder {
 impl World {
     /// Builds the files with which this world began once more. `root` is its root tree.
     pub fn first_files(&self, root: Option<&Asset>) -> FirstFiles {
+        if let Some(demand) = &self.demand {
+            return demand.first.clone();
+        }
         let mut builder = WorldBuilder::new(self.start.clone(), &[]);
         if let Some(root) = root {
             // Neither step fails: a world exists only after both have succeeded.

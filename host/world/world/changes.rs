@@ -30,6 +30,7 @@ pub enum FileChange {
 pub struct TooManyChanges;
 
 /// The files with which a world began, except for the assets and the times.
+#[derive(Clone)]
 pub struct FirstFiles {
     pub(crate) files: Files,
     /// The directories whose changes count, with their paths.
@@ -146,13 +147,17 @@ fn writable(content: Option<&Content>) -> Option<&Directory> {
     }
 }
 
-/// Returns whether both are the same part of the root tree's archive, without reading it.
+/// Returns whether both are the same file of the root tree, without reading it.
 fn is_untouched(old: Option<&Content>, new: Option<&Content>) -> bool {
     match (old, new) {
         (
             Some(Content::File(FileBytes::Packed(_, old))),
             Some(Content::File(FileBytes::Packed(_, new))),
         ) => old == new,
+        (
+            Some(Content::File(FileBytes::Given(old))),
+            Some(Content::File(FileBytes::Given(new))),
+        ) => old.first_inode == new.first_inode,
         _ => false,
     }
 }
@@ -168,6 +173,8 @@ fn state_of(content: Option<&Content>) -> (FileChange, &[u8]) {
         Some(Content::Random) => (FileChange::Link, b"/dev/urandom"),
         Some(Content::Input) => (FileChange::Link, b"/in"),
         Some(Content::Asset(_)) => (FileChange::Link, b"/assets"),
-        Some(Content::Output | Content::Log | Content::Pipe(_)) => (FileChange::Link, b""),
+        Some(Content::Output | Content::Log | Content::Pipe(_) | Content::Stdin) => {
+            (FileChange::Link, b"")
+        }
     }
 }

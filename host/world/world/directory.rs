@@ -22,6 +22,7 @@ pub enum ContentKind {
     Random,
     Link,
     Pipe,
+    Stdin,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -45,7 +46,11 @@ pub struct DirectoryEntry {
 
 impl Directory {
     pub fn new(parent: Inode) -> Self {
-        Self { parent, is_read_only: false, entries: BTreeMap::new(), names: HashMap::new() }
+        Self::with(parent, false)
+    }
+
+    pub fn with(parent: Inode, is_read_only: bool) -> Self {
+        Self { parent, is_read_only, entries: BTreeMap::new(), names: HashMap::new() }
     }
 
     pub fn is_empty(&self) -> bool {
@@ -85,6 +90,18 @@ impl Directory {
         self.names.insert(entry.name.clone(), (position, entry.inode));
         self.entries.insert(position, entry);
         Ok(())
+    }
+
+    /// Gives the entries the positions from `first` on, in the order of their names. Returns the
+    /// next position.
+    pub fn sort(&mut self, first: u64) -> u64 {
+        let mut entries = Vec::from_iter(std::mem::take(&mut self.entries).into_values());
+        entries.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        for (position, entry) in (first..).zip(entries) {
+            self.names.insert(entry.name.clone(), (position, entry.inode));
+            self.entries.insert(position, entry);
+        }
+        first + self.entries.len() as u64
     }
 
     /// Removes the entry of this name, and returns its inode.

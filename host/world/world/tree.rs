@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::directory::{ContentKind, Directory, DirectoryEntry, Inode};
 use super::errno::{Errno, WasiResult};
-use super::file_bytes::FileBytes;
+use super::file_bytes::{FileBytes, GivenFile};
 use super::file_time::FileTime;
 use crate::asset::SharedBytes;
 use crate::interrupt::HostInterrupt;
@@ -48,6 +48,8 @@ pub enum Content {
     Link(Arc<[u8]>),
     /// A standard stream of a run whose output is `changes`.
     Pipe(StandardStream),
+    /// The input of the run, as a pipe.
+    Stdin,
 }
 
 impl Content {
@@ -63,6 +65,7 @@ impl Content {
             Self::Random => ContentKind::Random,
             Self::Link(_) => ContentKind::Link,
             Self::Pipe(_) => ContentKind::Pipe,
+            Self::Stdin => ContentKind::Stdin,
         }
     }
 }
@@ -88,6 +91,9 @@ pub struct Files {
     entries: usize,
     /// Bytes of files and links, up to [`FILE_BYTES_MAX`].
     bytes: u64,
+    /// The number of nodes that have come on demand. They do not count toward [`NODES_MAX`].
+    #[serde(skip)]
+    adopted: usize,
 }
 
 impl WorldNode {
@@ -95,11 +101,12 @@ impl WorldNode {
         matches!(self.content, Content::Directory(_))
     }
 
-    /// Returns whether the node belongs to the input or the assets.
+    /// Returns whether the node belongs to the input, the assets or a read-only directory.
     pub const fn is_read_only(&self) -> bool {
         match &self.content {
             Content::Directory(directory) => directory.is_read_only,
             Content::Input | Content::Asset(_) => true,
+            Content::File(FileBytes::Given(file)) => file.is_read_only,
             _ => false,
         }
     }
@@ -114,6 +121,7 @@ impl Files {
             next_entry: FIRST_ENTRY,
             entries: 0,
             bytes: 0,
+            adopted: 0,
         };
         let root = tree.insert(Content::Directory(Directory::new(ROOT)), now);
         debug_assert_eq!(root, ROOT);
@@ -212,7 +220,7 @@ impl Files {
         content: Content,
         now: FileTime,
     ) -> Result<Inode, Errno> {
-        if self.nodes.len() >= NODES_MAX {
+        if self.nodes.len() >= NODES_MAX + self.adopted {
             return Err(Errno::NoSpace);
         }
         if let Content::Link(target) = &content {
@@ -232,6 +240,50 @@ impl Files {
         self.create(parent, name, Content::Directory(Directory::new(parent)), now)
     }
 
+    /// Adds a node that has been there from the start, also to a read-only directory.
+    pub(super) fn adopt(
+        &mut self,
+        parent: Inode,
+        name: &[u8],
+        content: Content,
+        is_listed: bool,
+    ) -> Result<Inode, Errno> {
+        let (position, inode) = (self.next_entry, self.last_inode + 1);
+        let Content::Directory(directory) = &mut self.node_mut(parent).content else {
+            return Err(Errno::NotDirectory);
+        };
+        directory
+            .insert(position, DirectoryEntry { name: name.into(), inode, kind: content.kind() })?;
+        if !is_listed {
+            directory.unlist(name);
+        }
+        if let Content::Link(target) = &content {
+            self.bytes += target.len() as u64;
+        }
+        self.next_entry += 1;
+        self.entries += 1;
+        self.adopted += 1;
+        Ok(self.create_stream(content, FileTime::START))
+    }
+
+    pub(super) fn sort_entries(&mut self, inode: Inode) {
+        let first = self.next_entry;
+        if let Content::Directory(directory) = &mut self.node_mut(inode).content {
+            self.next_entry = directory.sort(first);
+        }
+    }
+
+    /// Returns a file that has come on demand, unless the guest has changed it.
+    pub(super) fn given(&self, inode: Inode) -> Option<&GivenFile> {
+        let Content::File(FileBytes::Given(file)) = &self.node(inode).content else { return None };
+        Some(file)
+    }
+
+    pub(super) fn given_mut(&mut self, inode: Inode) -> Option<&mut GivenFile> {
+        let content = &mut self.node_mut(inode).content;
+        if let Content::File(FileBytes::Given(file)) = content { Some(file) } else { None }
+    }
+
     /// Refuses all further changes to the entries of a directory.
     pub fn make_read_only(&mut self, inode: Inode) {
         if let Content::Directory(directory) = &mut self.node_mut(inode).content {
@@ -247,7 +299,7 @@ impl Files {
         inode: Inode,
         now: FileTime,
     ) -> Result<(), Errno> {
-        if self.entries >= NODES_MAX {
+        if self.entries >= NODES_MAX + self.adopted {
             return Err(Errno::NoSpace);
         }
         if self.node(parent).links == 0 && parent != ROOT {
@@ -387,7 +439,9 @@ impl Files {
 
     /// Returns the bytes of a file to be changed. Those in an archive are copied first.
     pub(crate) fn own_bytes(&mut self, inode: Inode) -> WasiResult<&mut Vec<u8>> {
-        if let Content::File(packed @ FileBytes::Packed(..)) = &self.node(inode).content {
+        if let Content::File(packed) = &self.node(inode).content
+            && packed.is_shared()
+        {
             let mut own = Vec::new();
             own.try_reserve_exact(packed.len()).map_err(|_| HostInterrupt::HostMemory)?;
             own.extend_from_slice(packed);

@@ -219,10 +219,11 @@ fn the_time_of_a_file_changes_only_with_its_content() {
 }
 
 #[test]
-fn a_directory_beyond_the_limit_is_refused_by_its_largest_parts() {
+fn only_a_file_that_is_read_counts_toward_the_limit() {
     let here = project();
     here.sparse("p/target/debug/big", 1 << 40);
-    let ran = exec(&here, "--dir p::.", "exit 0");
-    assert!(ran.code == 125 && ran.stderr.contains("`p/target` has 1.00 TiB"), "{ran:?}");
-    exec(&here, "--dir p::. --exclude target", "exit 0").is(0, "", "");
+    assert_eq!(exec(&here, "--dir p::.", "list target/debug; cat d/b").code, 0);
+    let ran = exec(&here, "--dir p::.", "cat target/debug/big");
+    let is_named = ran.stderr.contains("`p/target/debug/big`") && ran.stderr.contains("--exclude");
+    assert!(ran.code == 125 && is_named, "{ran:?}");
 }

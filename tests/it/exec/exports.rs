@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use super::{Edit, files_in, packs_in, tool};
+use super::{Edit, exec, files_in, packs_in, tool};
 use crate::support::{Ran, TestNode, Workplace};
 
 /// The ways in which a file of `repo/project` is sensitive, with its path there.
@@ -83,6 +83,7 @@ fn the_users_rules_count_wherever_git_finds_them() {
         (".gitconfig", "[includeIf \"gitdir:/\"]\n\tpath = \"~/local\"\n"),
     ] {
         let here = project("a.pem");
+        here.file("tool.wat", tool("cat repo/project/a.pem"));
         here.file("home/rules", "*.pem");
         here.file("home/local", setting);
         let exec = || {
@@ -103,13 +104,17 @@ fn a_pack_with_sensitive_files_is_sensitive_itself() {
     let (secret, make_sensitive) = SECRETS[0];
     let here = project(secret);
     make_sensitive(&here);
-    let exec = |options: &str| here.run(&format!("exec --dir repo --write {options} tool.wat"));
-    assert_eq!(exec("--with-sensitive --out repo/mine").code, 0);
-    assert_refused(&exec("--exclude .env --out theirs"), "repo/mine/tool.wat.");
+    let options = "--dir repo --write --allow-secret .env --with-sensitive --out repo/mine";
+    assert_eq!(exec(&here, options, "cat repo/project/.env").code, 0);
+    let pack = packs_in(&here.path("repo/mine")).remove(0);
+    let steps = format!("time {}", pack.strip_prefix(here.path("")).unwrap().display());
+    here.file("tool.wat", tool(&steps));
+    let ran = here.command("exec --dir repo --write --out theirs tool.wat".split(' ')).output();
+    let said = String::from_utf8(ran.unwrap().stderr).unwrap();
+    assert!(said.contains("repo/mine/tool.wat.") && said.contains("--with-sensitive"), "{said}");
 
     let page = format!("proof page {}", packs_in(&here.path("repo/mine"))[0].display());
-    assert_refused(&here.run(&page), "project/.env");
-    assert_eq!(here.run(&format!("{page} --with-sensitive")).code, 0);
+    assert!(here.run(&page).stderr.contains("only you can read the page"));
 }
 
 #[test]
@@ -125,12 +130,13 @@ fn a_write_with_a_refused_pack_writes_nothing() {
         let here = project(secret);
         make_sensitive(&here);
         let exec = |options: &str| {
-            here.run(&format!("exec --dir repo/project::. --write --out saved {options} tool.wat"))
+            let all = "--dir repo/project::. --allow-secret .env --write --out saved";
+            exec(&here, &format!("{all} {options}"), &format!("cat {secret}; write a new"))
         };
         let before = files_in(&here.path("repo"));
         let ran = exec("--no-cache");
         assert_refused(&ran, secret);
-        assert!(ran.code == 125 && ran.stdout.is_empty() && !here.path("saved").exists());
+        assert!(ran.code == 125 && files_in(&here.path("saved")).is_empty());
         assert_eq!(files_in(&here.path("repo")), before);
 
         assert_eq!(exec(&format!("--exclude /{secret}")).code, 0);

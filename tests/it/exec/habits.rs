@@ -68,15 +68,6 @@ fn out_keeps_the_result_of_another_path_or_other_arguments() {
 }
 
 #[test]
-fn a_third_part_of_a_directory_is_refused() {
-    let here = Workplace::new();
-    here.file("tool.wat", tool("out ran"));
-    here.file("sdk/a", "");
-    let ran = here.run("exec --dir sdk::/usr::ro tool.wat");
-    assert!(ran.code == 125 && ran.stderr.contains("no third part"), "{ran:?}");
-}
-
-#[test]
 fn an_interrupted_run_prints_its_log_so_far() {
     let here = Workplace::new();
     here.file("tool.wat", tool("err begun; spin"));

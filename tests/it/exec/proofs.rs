@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use super::{exec, files_in, packs_in, tool};
 use crate::support::{Ran, Workplace};
 
-const STEPS: &str = "out said; err noted; write a new; remove b; exit 3";
+const STEPS: &str = "out said; err noted; hardlink a c; hardlink b d; remove c; remove d; write a new; remove b; exit 3";
 
 fn project() -> Workplace {
     let here = Workplace::new();
@@ -58,7 +58,7 @@ fn the_pack_of_a_write_is_enough_and_as_private_as_the_project() {
         command.stdin(File::open(here.file(".input", "piped ")).unwrap());
         let ran = Ran::of(command);
         assert!(ran.code == 3 && ran.stdout == "piped said", "{ran:?}");
-        assert!(ran.stderr.contains("/.input, /a, /b"), "{ran:?}");
+        assert!(ran.stderr.contains("/a, /b"), "{ran:?}");
         assert!(!here.path("b").exists());
         let pack = &packs_in(&here.path("saved"))[0];
         assert_eq!(pack.metadata().unwrap().permissions().mode() & 0o044, pack_mode);

@@ -2,12 +2,13 @@
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, Write as _};
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
+use compute_sandbox::digest::Digest;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{exec, tool};
-use crate::support::{Ran, TestNode, Workplace};
+use crate::support::{Ran, TestNode, Workplace, noise, precompiled_node};
 
 fn start(here: &Workplace, options: &str, steps: &str) -> Child {
     here.file("tool.wat", tool(steps));
@@ -69,7 +70,7 @@ fn a_guest_that_does_not_read_leaves_standard_input_alone() {
     Ran::from(child.wait_with_output().unwrap()).is(0, "done", "");
 
     let mut input = File::open(here.file("input", "text")).unwrap();
-    for (steps, position) in [("out done", 0), ("size", 4)] {
+    for (steps, position) in [("out done", 0), ("size", 0), ("copy", 4)] {
         here.file("tool.wat", tool(steps));
         let mut command = here.command(["exec", "tool.wat"]);
         command.stdin(input.try_clone().unwrap());
@@ -78,7 +79,7 @@ fn a_guest_that_does_not_read_leaves_standard_input_alone() {
 }
 
 #[test]
-fn the_start_with_input_prints_nothing_twice() {
+fn a_prompt_is_printed_once_and_before_the_input() {
     let here = Workplace::new();
     let steps = "out name?; err note; random; clock; copy; err end";
     here.file("tool.wat", tool(steps));
@@ -108,6 +109,36 @@ fn a_repeat_is_replayed_with_both_streams_in_their_order() {
     let line = "exec --timeout 1ms --dir project::. tool.wat".split(' ');
     assert_eq!(Ran::of(here.command_after("exec 2>&1", line)), first);
     assert_eq!(here.run("list --json").json().len(), 1);
+}
+
+#[test]
+fn long_streams_pass_whole_and_are_proved_by_their_digests() {
+    let here = Workplace::new();
+    here.config("[limits]\noutput_bytes = 100000\n");
+    here.file("tool.wat", tool("err begun; filter"));
+    let input = noise(1, 3_000_000);
+    for _ in 0..2 {
+        let mut command = here.command("exec --out saved tool.wat".split(' '));
+        let ran = command.stdin(File::open(here.file("input", &input)).unwrap()).output().unwrap();
+        assert!(ran.status.success() && ran.stdout == input && ran.stderr == b"begun");
+    }
+    let saved = std::fs::read_to_string(here.path("saved/tool.wat.output/stdout.blake3")).unwrap();
+    assert_eq!(saved, format!("{}\n", Digest::of(&input)));
+    assert_eq!(here.run("verify tool.wat saved/tool.wat.proof input").stdout, "agree\n");
+}
+
+#[test]
+fn a_pipeline_has_more_guests_than_the_node_has_jobs() {
+    let here = Workplace::new();
+    here.config("[compute]\njobs = 1\n");
+    let _node = TestNode::start_in(&here);
+    here.file("tool.wat", tool("filter; out +"));
+    let mut shell = Command::new("sh");
+    // The first one waits longer than its guest may run.
+    let line = format!("(sleep 2; echo -n a){}", " | \"$0\" exec --timeout 1s tool.wat".repeat(7));
+    shell.args(["-c", &line, precompiled_node()]).current_dir(here.path(""));
+    shell.env_remove("NODE_DATA_DIR");
+    assert_eq!(Ran::of(shell).stdout, "a+++++++");
 }
 
 #[test]

@@ -4,20 +4,20 @@
 //! New output is found at the guest's next call, or when it gets more gas, which is within a
 //! millisecond. So a guest that writes byte by byte causes no flood, and other runs cost no more.
 
-use compute_world::invocation::OutputListener;
-use compute_world::limits::Limits;
-use compute_world::world::{OutputSource, WorldSettings};
+use std::sync::Arc;
+
+use crate::world::WorldSettings;
+
+/// Gets each new part of an output.
+pub type OutputListener = Arc<dyn Fn(&[u8]) + Send + Sync>;
 
 /// Maximum bytes of a run that are streamed: a long text.
 pub const STREAMED_BYTES_MAX: usize = 1 << 20;
 
-/// Returns the bytes of a run that are streamed. The output `changes` is streamed whole, as the
+/// Returns the bytes of a run that are streamed. Those of a process are streamed whole, as the
 /// transcript of both standard streams.
-pub fn streamed_bytes_max(world: &WorldSettings, limits: &Limits) -> usize {
-    match world.output {
-        OutputSource::Changes => usize::try_from(limits.output_bytes).unwrap_or(usize::MAX),
-        _ => STREAMED_BYTES_MAX,
-    }
+pub fn streamed_bytes_max(world: &WorldSettings) -> usize {
+    if world.is_on_demand() { usize::MAX } else { STREAMED_BYTES_MAX }
 }
 
 /// The output of a guest, as far as it was streamed.
@@ -40,13 +40,17 @@ impl OutputStream {
             self.bytes = end;
         }
     }
+
+    /// Does the same for an output that is emptied next.
+    pub(crate) fn drain(&mut self, output: &[u8]) {
+        self.flush(output);
+        self.bytes = 0;
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use parking_lot::Mutex;
+    use std::sync::Mutex;
 
     use super::*;
 
@@ -54,13 +58,14 @@ mod tests {
     fn each_chunk_of_an_output_is_streamed_once() {
         let streamed = Arc::new(Mutex::new(Vec::new()));
         let all = streamed.clone();
-        let listener: OutputListener = Arc::new(move |part: &[u8]| all.lock().push(part.to_vec()));
+        let listener: OutputListener =
+            Arc::new(move |part: &[u8]| all.lock().unwrap().push(part.to_vec()));
         let mut output = OutputStream::new(listener, STREAMED_BYTES_MAX);
         for text in ["", "a", "a", "abc"] {
             output.flush(text.as_bytes());
         }
         output.flush(&vec![0; 2 * STREAMED_BYTES_MAX]);
-        let lengths: Vec<usize> = streamed.lock().iter().map(Vec::len).collect();
+        let lengths: Vec<usize> = streamed.lock().unwrap().iter().map(Vec::len).collect();
         assert_eq!(lengths, [1, 2, STREAMED_BYTES_MAX - 3]);
     }
 }

@@ -1,0 +1,181 @@
+//! Finds the job of an earlier run, which depends on what its guest has observed.
+//!
+//! A file in `cache/reads` has the questions of the last runs of one command. If the directories
+//! give the same answers, these make the root tree of a job whose result the node may know. The
+//! file is only a hint: a guest that asks for more than such a tree has ends at once.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write as _};
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use serde::{Deserialize, Serialize};
+
+use super::changes::ChangesArchive;
+use super::host::{ProcessHost, RunHistory};
+use super::job::ProcessJob;
+use super::preview::short_hash;
+use compute_base::binary::Binary;
+use compute_base::digest::Digest;
+use compute_base::private_file;
+use compute_base::storage::digest_of;
+use compute_runner::RunAnswer;
+use compute_runner::batch::{AssetSource, BatchAsset, BatchRequest, GuestSource};
+use compute_sandbox::process::Question;
+use compute_sandbox::{JobInput, Outcome, ROOT_TREE, StdinAccess};
+
+/// Runs of one command that are kept, such as those on several branches.
+const RUNS_MAX: usize = 4;
+
+/// Limits on the file of one command, and on all files.
+const FILE_BYTES_MAX: u64 = 64 << 20;
+const ALL_BYTES_MAX: u64 = 256 << 20;
+
+/// One of so many writes removes the oldest files.
+const WRITES_PER_SWEEP: u8 = 32;
+
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
+struct EarlierRun {
+    /// The node finds a result by this, without the code of the module.
+    module: Digest,
+    /// Each question, with the hash of its answer.
+    answers: Vec<(Question, u64)>,
+    /// The digest of standard input, if the guest has read that.
+    input: Option<Digest>,
+    /// The transcript before that, for which the writer of the input may wait.
+    prompt: Vec<u8>,
+}
+
+pub struct EarlierRuns {
+    path: PathBuf,
+    /// The newest first.
+    runs: Vec<EarlierRun>,
+    is_time_unpinned: bool,
+}
+
+impl EarlierRuns {
+    pub fn of(job: &ProcessJob, host: &ProcessHost, state: &Path) -> anyhow::Result<Self> {
+        let mut job = job.request.job.clone();
+        let unpinned = job.unpinned;
+        unpinned.replace(&mut job.world, 0, 0);
+        job.limits.timeout_ms = None;
+        // Files count by their digests.
+        let guest = match std::mem::replace(&mut job.guest, GuestSource::FromFileName) {
+            GuestSource::Module(module) => GuestSource::Stored(Digest::of(&module.0)),
+            named => named,
+        };
+        for asset in &mut job.assets {
+            if let AssetSource::File(path) = &asset.source {
+                // The run reports a file that it cannot read.
+                let digest = digest_at(&path.clone().into_path()).unwrap_or(Digest::of(b""));
+                asset.source = AssetSource::OnRemote(digest);
+            }
+        }
+        let mounts = host.reader.project().mounts.iter();
+        let places = Vec::from_iter(mounts.map(|it| Binary::of_path(it.directory.guest.clone())));
+        let key = Digest::of(&serde_json::to_vec(&(guest, job, places))?);
+        let path = state.with_file_name("cache").join("reads").join(key.to_string());
+        let stored = private_file::read(&path, FILE_BYTES_MAX).ok();
+        let runs = stored.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
+        Ok(Self { path, runs, is_time_unpinned: unpinned.time })
+    }
+
+    /// Returns the request of a run whose guest would observe the same now.
+    pub fn find(
+        &self,
+        job: &ProcessJob,
+        host: &mut ProcessHost,
+    ) -> anyhow::Result<Option<BatchRequest>> {
+        let mut input = None;
+        for run in &self.runs {
+            host.reader.reset();
+            // The run reports an error, if its guest still asks that question.
+            let is_same = |(question, hash): &(_, u64)| {
+                host.reader.answer(question).is_ok_and(|answer| short_hash(&answer) == *hash)
+            };
+            if !run.answers.iter().all(is_same) {
+                continue;
+            }
+            let mut request = job.request.clone();
+            request.job.guest = GuestSource::Stored(run.module);
+            request.job.world.input = JobInput::Stdin(StdinAccess::Withheld);
+            if run.input.is_some() {
+                host.printer.rewind();
+                host.printer.print_transcript(&run.prompt)?;
+                let path = host.read_input()?;
+                input = input.or_else(|| digest_at(&path).ok());
+                if input != run.input {
+                    continue;
+                }
+                request.job.world.input = JobInput::Stdin(StdinAccess::Given);
+                request.files[0].copy = Some(Binary::of_path(path));
+            }
+            if let Some(root) = host.reader.root_tree()? {
+                let copy = host.spool.write(&root);
+                let copy = copy.context("cannot copy the guest's files; set TMPDIR")?;
+                request.job.assets.push(BatchAsset::of_file(ROOT_TREE, copy));
+            }
+            return Ok(Some(request));
+        }
+        Ok(None)
+    }
+
+    /// Keeps a run, unless no other can be the same. A failure costs only another run.
+    pub fn add(mut self, host: &ProcessHost, answer: &RunAnswer, history: RunHistory) {
+        let is_fresh =
+            host.reader.read_seed().is_some() || history.has_read_time && self.is_time_unpinned;
+        let Some(prompt) = history.prompt.filter(|_| !is_fresh && is_whole(answer)) else { return };
+        let answers = host.reader.observations().0.iter();
+        let answers = answers.map(|(question, answer)| (question.clone(), short_hash(answer)));
+        let job = answer.result.proof.job();
+        let input = (!job.world.input().is_withheld()).then_some(job.input.blake3);
+        let run = EarlierRun { module: job.module, answers: answers.collect(), input, prompt };
+        self.runs.retain(|other| *other != run);
+        self.runs.truncate(RUNS_MAX - 1);
+        self.runs.insert(0, run);
+        drop(self.store());
+    }
+
+    fn store(&self) -> anyhow::Result<()> {
+        let bytes = postcard::to_vec(&self.runs)?;
+        let directory = private_file::directory_of(&self.path);
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        if Digest::of(&bytes).as_bytes()[0].is_multiple_of(WRITES_PER_SWEEP) {
+            remove_oldest(directory)?;
+        }
+        let mut file = private_file::temporary_in(directory, "new-")?;
+        file.write_all(&bytes)?;
+        Ok(file.persist(&self.path).map(drop)?)
+    }
+}
+
+/// Returns whether a result is that of a guest which has got all it asked for, with its streams.
+pub fn is_whole(answer: &RunAnswer) -> bool {
+    let result = &answer.result;
+    result.outcome != Outcome::BadRootTree
+        && !result.proof.asks_for_input()
+        && ChangesArchive::of(result).is_ok_and(|archive| !archive.has_long_streams())
+}
+
+fn digest_at(path: &Path) -> io::Result<Digest> {
+    digest_of(&mut File::open(path)?)
+}
+
+fn remove_oldest(directory: &Path) -> io::Result<()> {
+    let mut files = Vec::new();
+    for entry in fs::read_dir(directory)?.flatten() {
+        if let Ok(found) = entry.metadata() {
+            files.push((found.modified()?, found.len().max(4_096), entry.path()));
+        }
+    }
+    files.sort();
+    let mut bytes = 0;
+    for (_, length, path) in files.into_iter().rev() {
+        bytes += length;
+        if bytes > ALL_BYTES_MAX {
+            drop(fs::remove_file(path));
+        }
+    }
+    Ok(())
+}

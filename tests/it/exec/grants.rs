@@ -1,0 +1,127 @@
+//! Secrets, read-only directories, and the changes that are dropped or only checked.
+
+use std::fs;
+
+use super::{exec, files_in};
+use crate::support::Workplace;
+
+fn project() -> Workplace {
+    let here = Workplace::new();
+    here.file("p/.git/config", "token");
+    here.file("p/.gitignore", ".env\n.*ignore\nbuild\n");
+    for name in [".env", "d/.env", ".tracked", ".toolignore", "build/.env", "a"] {
+        here.file(format!("p/{name}"), format!("<{name}>"));
+    }
+    here
+}
+
+#[test]
+fn each_use_of_a_secret_stops_the_run() {
+    let here = project();
+    let before = files_in(&here.path("p"));
+    for steps in [
+        "cat .env",
+        "link .env other; cat other",
+        "append .env x",
+        "write .env x",
+        "remove .env",
+        "rename .env other",
+        "rename a .env",
+        "hardlink .env other",
+        "rename d e",
+    ] {
+        let ran = exec(&here, "--dir p::. --write --write-hidden .env", steps);
+        let has_remedies = ["--allow-secret /", "--exclude /"].map(|it| ran.stderr.contains(it));
+        assert_eq!((ran.code, &*ran.stdout, has_remedies), (125, "", [true; 2]), "{ran:?}");
+        assert_eq!(files_in(&here.path("p")), before);
+    }
+    let open = "cat .tracked; cat .toolignore; cat build/.env";
+    exec(&here, "--dir p::.", open).is(0, "<.tracked><.toolignore><build/.env>", "");
+}
+
+#[test]
+fn a_replay_needs_the_grant_too() {
+    let here = project();
+    exec(&here, "--dir p::. --allow-secret /.env", "cat .env").is(0, "<.env>", "");
+    let ran = exec(&here, "--dir p::.", "cat .env");
+    assert_eq!((ran.code, &*ran.stdout), (125, ""));
+    exec(&here, "--dir p::. --exclude .env", "cat .env").is(0, "", "");
+    assert_eq!(exec(&here, "--dir p::. --allow-secret /.env", "cat d/.env").code, 125);
+}
+
+#[test]
+fn the_attributes_of_a_secret_tell_nothing() {
+    let here = project();
+    let [one, other] = ["one", "another"].map(|text| {
+        here.file("p/.env", text);
+        exec(&here, "--dir p::. --no-cache", "time .env; length .env")
+    });
+    assert!(one == other && one.code == 0, "{one:?}");
+}
+
+#[test]
+fn git_is_there_and_empty() {
+    let here = project();
+    here.file("p/module/.git", "gitdir: ../.git/modules/module");
+    let steps = "list .git; list module/.git; cat .git/config; list none/.git";
+    let ran = exec(&here, "--dir p::. --reads", steps);
+    assert!(!ran.stdout.contains("config") && !ran.stdout.contains("token"));
+    let reads = "missing: p/none\nlisted: p/.git\nlisted: p/module/.git\n";
+    assert_eq!((ran.code, &*ran.stderr), (0, reads));
+}
+
+#[test]
+fn nothing_changes_a_read_only_directory() {
+    let here = project();
+    let before = files_in(&here.path("p"));
+    let steps = "write @/.env x; append @/b x; cut @/b; write @/new x; remove @/b; rename @/b c; \
+        mkdir @/e; touch @/b; rename @ moved; rmdir @; cat @/b";
+    here.file("p/d/b", "b");
+    for (guest, through) in [("/usr", "usr"), ("/usr", "d"), ("d", "d")] {
+        let options = format!("--dir p::. --dir p/d::{guest}::ro --allow-secret .env --write");
+        // A link is a name like any other.
+        let steps = steps.replace(
+            "rename @ moved; ",
+            if guest.ends_with(through) { "rename @ moved; " } else { "" },
+        );
+        exec(&here, &options, &steps.replace('@', through)).is(0, "b", "");
+    }
+    fs::remove_file(here.path("p/d/b")).unwrap();
+    assert_eq!(files_in(&here.path("p")), before);
+    for options in ["--dir p::/usr::rw", "--dir p::/a::ro --dir p::/b"] {
+        let ran = exec(&here, options, "exit 0");
+        assert!(ran.code == 125 && ran.stderr.contains("`::ro`"), "{ran:?}");
+    }
+}
+
+#[test]
+fn a_refused_write_advises_the_discard_that_works() {
+    let here = project();
+    here.file("p/.venv/lib/module.py", "");
+    let steps = "mkdir .venv/lib/__pycache__; write .venv/lib/__pycache__/m.pyc 1; write a new";
+    let advice = exec(&here, "--dir p::. --write", steps).stderr;
+    let at = |option| advice.find(option).unwrap_or_else(|| panic!("{advice}"));
+    assert!(at("`--discard __pycache__`") < at("--write-hidden"));
+    exec(&here, "--dir p::. --write --discard __pycache__", steps).is(0, "", "changed: p/a\n");
+    assert!(!here.path("p/.venv/lib/__pycache__").exists());
+}
+
+#[test]
+fn check_fails_if_anything_would_change() {
+    let here = project();
+    for (steps, code) in
+        [("write a <a>", 0), ("write a new", 1), ("write b 1; exit 3", 3), ("write x.log 1", 0)]
+    {
+        assert_eq!(exec(&here, "--dir p::. --check --discard *.log", steps).code, code, "{steps}");
+    }
+    assert_eq!(fs::read(here.path("p/a")).unwrap(), b"<a>");
+}
+
+#[test]
+fn the_null_device_takes_writes() {
+    let here = project();
+    let steps = "write dev/null lost; append dev/null lost; cat dev/null; status dev/null";
+    for options in ["", "--dir p::."] {
+        exec(&here, options, steps).is(0, "opened", "");
+    }
+}
