@@ -106,7 +106,8 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     }
     if args.diff {
         let with_own_mode = || write::path_with_own_mode(&run, &records);
-        diff::print_all(&changes, &result.streams().output, with_own_mode)?;
+        let output = (!result.has_long_streams()).then(|| result.streams().output);
+        diff::print_all(&changes, output.as_deref(), with_own_mode)?;
     }
     let transaction = || CheckedChanges::new(&run, args, &records);
     let transaction = args.write.then(transaction).transpose()?.flatten();

@@ -36,21 +36,22 @@ struct FileDiff {
     is_exact: bool,
 }
 
-/// Prints the diff after the `output` of the guest. `with_own_mode` finds a path whose new mode is
-/// not the one that git would give it.
+/// Prints the diff after the `output` of the guest, which is `None` if it was too long to keep.
+/// `with_own_mode` finds a path whose new mode is not the one that git would give it.
 pub fn print_all(
     changes: &[GuestChange<'_>],
-    output: &[u8],
+    output: Option<&[u8]>,
     with_own_mode: impl FnOnce() -> anyhow::Result<Option<String>>,
 ) -> anyhow::Result<()> {
     let changes = Vec::from_iter(changes.iter().filter(|change| change.differs()));
     let is_patch = !stdout().is_terminal();
     let is_of_patch = |line: &[u8]| PATCH_STARTS.iter().any(|start| line.starts_with(start));
-    let mut obstacle = output
-        .split(|byte| *byte == b'\n')
-        .any(is_of_patch)
-        .then(|| "the guest has printed a diff of its own".to_owned());
-    if output.last().is_some_and(|last| *last != b'\n')
+    let mut obstacle = match output {
+        Some(output) => (output.split(|byte| *byte == b'\n').any(is_of_patch))
+            .then(|| "the guest has printed a diff of its own".to_owned()),
+        None => Some("the guest's long output may have a diff of its own".to_owned()),
+    };
+    if output.is_none_or(|output| output.last().is_some_and(|last| *last != b'\n'))
         && (!changes.is_empty() || obstacle.is_some())
     {
         print(b"\n")?;

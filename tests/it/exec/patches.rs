@@ -79,6 +79,10 @@ fn a_patch_keeps_line_ends_and_has_no_hunk_of_the_guest() {
     here.file("p/own", diff);
     let printed = exec(&here, "--dir p::. --diff", "cat own").stdout;
     assert!(printed.contains("no patch, because the guest has printed a diff"), "{printed}");
+    here.config("[limits]\noutput_bytes = 30000\n");
+    here.file("p/long", "line\n".repeat(10_000));
+    let printed = exec(&here, "--dir p::. --diff", "cat own; cat long").stdout;
+    assert!(printed.contains("no patch, because the guest's long output"));
 }
 
 #[test]
