@@ -38,6 +38,7 @@ class Job(NamedTuple):
     gas_claimed: int
     input_name: str
     time_s: int
+    has_world_5: bool
 
     @property
     def is_process(self) -> bool:

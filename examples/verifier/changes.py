@@ -8,10 +8,12 @@ from wasi import FILE_GAS, LOG, OUTPUT, WasiRun
 
 SEEK_ON_PIPE, UNKNOWN_TYPE = 70, 0
 PIECE_BYTES, HEADER_BYTES, RESERVED_BYTES = 1_048_576, 4, 4_096
-FILES, FILES_OF_PROCESS = 11, 8
+FILES = 11
 
 
 class ChangesRun(WasiRun):
+    files_of_process = 8
+
     def __init__(self, job: Job) -> None:
         super().__init__(job)
         self.pieces: list[tuple[int, bytes]] = []
@@ -46,7 +48,7 @@ class ChangesRun(WasiRun):
     def finish(self, code: int) -> None:
         assets = len(self.job.assets)
         # A process has a directory for its assets only if there are any.
-        files = FILES_OF_PROCESS + min(assets, 1) if self.job.is_process else FILES
+        files = self.files_of_process + min(assets, 1) if self.job.is_process else FILES
         self.charge((files + assets) * FILE_GAS if self.has_world else 0)
         self.charge(64 + len(self.final_output()) // 2)
 

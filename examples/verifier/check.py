@@ -186,7 +186,9 @@ def check_changes(check: Check, files: Path, small: Path, empty: Path) -> None:
         check.guest(tour, empty, "failed", "--arg=code", **options)
         for outcome in ["out_of_gas", "output_limit", "pointer_out_of_range"]:
             stopped = check.small_guest(outcome, dict(guests.BODIES)[outcome])
-            arguments = check.guest(stopped, empty, outcome, **options)
+            # The streams of a process have no limit but gas.
+            is_endless = by_exec and outcome == "output_limit"
+            arguments = check.guest(stopped, empty, "out_of_gas" if is_endless else outcome, **options)
     if arguments:
         check_invented_stream(check, arguments)
     check.guest(sort, small, "done", "--asset", f"a={small}", limits=["--output-from", "changes"])

@@ -9,6 +9,7 @@ from wasmtime import FuncType, TrapCode, ValType
 
 from abi import ABI, STACK_BYTES, WITHHELD_INPUT, Ended, Job, Run
 from changes import ChangesRun
+from process import ProcessRun
 from wasi import WASI, Exit, WasiRun
 
 TABLE_ELEMENTS = 10_000
@@ -123,7 +124,9 @@ def execute(metered: bytes, job: Job) -> dict[str, Any]:
     config.max_wasm_stack = NATIVE_STACK_BYTES
     if job.output_from == "tree":
         raise Unverifiable("the output is a tree of files, which this program does not pack")
-    run = ChangesRun(job) if job.output_from == "changes" else WasiRun(job)
+    if job.has_world_5 and not (job.is_process and job.output_from == "changes"):
+        raise Unverifiable("this program has world 5 only as `node exec` uses it")
+    run = (ProcessRun if job.has_world_5 else ChangesRun if job.output_from == "changes" else WasiRun)(job)
     run.store = wasmtime.Store(wasmtime.Engine(config))
     run.store.set_limits(memory_size=job.memory_max, table_elements=TABLE_ELEMENTS)
     module = wasmtime.Module(run.store.engine, metered)

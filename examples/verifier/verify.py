@@ -80,7 +80,7 @@ def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
     environment = b"\0".join(text.encode(errors="surrogateescape") for text in options.env)
     named = [asset.partition("=") for asset in options.asset]
     assets = [Path(file).read_bytes() for _, _, file in named]
-    # The known rules differ in files, and this program has no function that opens one.
+    # Worlds 3 and 4 differ in files, and this program has no function that opens one.
     profile = claim["job.profile"] if claim["job.profile"] in PROFILES else PROFILES[-1]
     given = {
         "job.module": proofs.digest(options.module.read_bytes()).hex(),
@@ -104,6 +104,7 @@ def verify(options: argparse.Namespace) -> tuple[int, list[str]]:
         gas_claimed=claim["gas"],
         input_name=claim["job.world.input_name"],
         time_s=claim["job.world.time_unix_ms"] // 1_000,
+        has_world_5=profile == PROFILES[2],
     )
     try:
         result = execute(options.metered.read_bytes(), job)

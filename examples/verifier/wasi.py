@@ -133,13 +133,15 @@ class WasiRun(Run):
     def file_type(self, fd: int) -> int:
         return 3 if fd == DIRECTORY else 4
 
+    def rights(self, fd: int) -> int:
+        lacks = LIST_RIGHT | (WRITE_RIGHT if fd == SLICE else READ_RIGHT)
+        return ALL_RIGHTS if fd == DIRECTORY else ALL_RIGHTS & ~lacks
+
     def fd_fdstat_get(self, fd: int, result: int) -> int:
         self.charge_call(24)
         if fd not in self.positions:
             return BAD_FILE
-        lacks = LIST_RIGHT | (WRITE_RIGHT if fd == SLICE else READ_RIGHT)
-        rights = ALL_RIGHTS if fd == DIRECTORY else ALL_RIGHTS & ~lacks
-        status = self.file_type(fd) | rights << 64 | ALL_RIGHTS << 128
+        status = self.file_type(fd) | self.rights(fd) << 64 | ALL_RIGHTS << 128
         self.store_number(result, status, 24)
         return 0
 
