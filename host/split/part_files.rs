@@ -198,12 +198,12 @@ fn lock_if_current(directory: &Path) -> io::Result<Option<File>> {
     Ok((lock.metadata()?.ino() == directory.metadata()?.ino()).then_some(lock))
 }
 
-/// Returns the length of a file; 0 if there is none.
 /// The parts of a private input are private too.
 fn create_private(directory: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(0o700).create(directory)
 }
 
+/// Returns the length of a file; 0 if there is none.
 fn length_of(path: &Path) -> u64 {
     path.metadata().map_or(0, |found| found.len())
 }
