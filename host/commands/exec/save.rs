@@ -47,7 +47,7 @@ impl SavedResult<'_> {
             self.write_files(out, self.new_files().private_if(is_private))?;
             return self.write_read_set(out, is_private);
         }
-        // A pack may have the only copy of the former files, so that of another job stays.
+        // A pack may have the only copy of the files that were read, so that of another job stays.
         let job = self.answer.result.proof.job().digest().to_string();
         let proof = ResultLayout::of_input(out, self.args.program()).proof();
         let pack = proof.with_extension(format!("{job:.JOB_DIGITS$}.proof.zip"));
