@@ -8,11 +8,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compute_base::private_file::directory_of;
+use rustix::io::Errno;
 
 use crate::real_paths::RealFile;
 
 /// The extended attribute with the ACL of a file.
 pub const POSIX_ACL: &str = "system.posix_acl_access";
+
+/// A longer ACL, of more than 127 entries, counts as one that denies.
+const ACL_BYTES_MAX: usize = 1_024;
+
+/// The tags of an ACL's entries for named users, groups and their mask.
+const NOT_IN_MODE: u8 = 0x1e;
 
 /// The bits of a mode that let the group and all others read.
 pub(crate) const READ_BY_ALL: u32 = 0o044;
@@ -36,9 +43,10 @@ impl<'a> NarrowedMode<'a> {
         mode_max: &'a Cell<u32>,
     ) -> Self {
         let readers = |source: Arc<RealFile>| match read_bits(&source.metadata) {
-            read @ (0 | READ_BY_ALL) => read,
-            // With another group, or without the ACL, the same bits would stand for other users.
-            read if source.metadata.gid() == group() && !has_acl(&source.path) => read,
+            0 => 0,
+            _ if source.has_denying_acl() => 0,
+            // With another group, the same bits would stand for other users.
+            read if read == READ_BY_ALL || source.metadata.gid() == group() => read,
             _ => 0,
         };
         let read = sources.into_iter().map(readers).fold(READ_BY_ALL, |all, read| all & read);
@@ -67,12 +75,23 @@ fn read_bits(source: &Metadata) -> u32 {
 
 /// Returns whether the mode of a file or a directory, or its ACL, may exclude some user.
 pub fn is_private(path: &Path) -> bool {
-    let for_all = if path.is_dir() { 0o011 } else { READ_BY_ALL };
-    path.metadata().is_ok_and(|it| it.mode() & for_all != for_all) || has_acl(path)
+    path.metadata().is_ok_and(|found| {
+        let for_all = if found.is_dir() { 0o011 } else { READ_BY_ALL };
+        found.mode() & for_all != for_all || has_denying_acl(path, &found)
+    })
 }
 
-fn has_acl(path: &Path) -> bool {
-    rustix::fs::getxattr(path, POSIX_ACL, &mut [0_u8; 0]).is_ok()
+/// Returns whether an ACL keeps a user or a group from reading, which the mode does not show.
+pub(crate) fn has_denying_acl(path: &Path, found: &Metadata) -> bool {
+    let mut acl = [0; ACL_BYTES_MAX];
+    let length = match rustix::fs::getxattr(path, POSIX_ACL, &mut acl) {
+        Ok(length) => length,
+        Err(error) => return error == Errno::RANGE,
+    };
+    let needed = if found.is_dir() { 0o5 } else { 0o4 };
+    // After a version, each entry has a tag, rights and an id.
+    let (entries, _) = acl.get(4..length).unwrap_or_default().as_chunks::<8>();
+    entries.iter().any(|&[tag, _, rights, ..]| tag & NOT_IN_MODE != 0 && rights & needed != needed)
 }
 
 /// Returns the group that a new file at `path` gets, also if its directory is new too.
@@ -122,10 +141,12 @@ mod tests {
             std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
             assert_eq!(is_found(), mode != 0o644, "{mode:o}");
         }
-        let entries = [(1, 6, !0), (2, 0, 54_321), (4, 4, !0), (16, 4, !0), (32, 4, !0)];
-        let entry = |(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat();
-        let acl = [vec![2, 0, 0, 0], entries.map(entry).concat()].concat();
-        rustix::fs::setxattr(&file, POSIX_ACL, &acl, rustix::fs::XattrFlags::empty()).unwrap();
-        assert!(is_found());
+        for rights in [0, 6] {
+            let entries = [(1, 6, !0), (2, rights, 54_321), (4, 4, !0), (16, 6, !0), (32, 4, !0)];
+            let entry = |(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat();
+            let acl = [vec![2, 0, 0, 0], entries.map(entry).concat()].concat();
+            rustix::fs::setxattr(&file, POSIX_ACL, &acl, rustix::fs::XattrFlags::empty()).unwrap();
+            assert_eq!(is_found(), rights == 0);
+        }
     }
 }

@@ -7,9 +7,11 @@ use std::fs::Metadata;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use compute_base::private_file::directory_of;
+
+use crate::privacy::has_denying_acl;
 
 /// Most directories in memory. A full cache starts anew.
 const DIRECTORIES_MAX: usize = 1_024;
@@ -18,6 +20,7 @@ const DIRECTORIES_MAX: usize = 1_024;
 pub struct RealFile {
     pub path: PathBuf,
     pub metadata: Metadata,
+    has_denying_acl: OnceLock<bool>,
 }
 
 /// The directories of one command, by the paths that it has for them.
@@ -25,8 +28,16 @@ pub struct RealFile {
 pub struct RealPaths(RefCell<HashMap<OsString, Arc<RealFile>>>);
 
 impl RealFile {
+    const fn new(path: PathBuf, metadata: Metadata) -> Self {
+        Self { path, metadata, has_denying_acl: OnceLock::new() }
+    }
+
     fn at(path: &Path) -> io::Result<Self> {
-        Ok(Self { metadata: path.metadata()?, path: path.canonicalize()? })
+        Ok(Self::new(path.canonicalize()?, path.metadata()?))
+    }
+
+    pub fn has_denying_acl(&self) -> bool {
+        *self.has_denying_acl.get_or_init(|| has_denying_acl(&self.path, &self.metadata))
     }
 
     /// Returns the device and the inode.
@@ -60,7 +71,7 @@ impl RealPaths {
     pub fn file(&self, path: &Path) -> Option<RealFile> {
         let metadata = path.symlink_metadata().ok()?;
         match metadata.is_file() {
-            true => Some(RealFile { path: self.entry(path).ok()?, metadata }),
+            true => Some(RealFile::new(self.entry(path).ok()?, metadata)),
             false => RealFile::at(path).ok(),
         }
     }

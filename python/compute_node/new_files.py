@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 import secrets
 import stat
+import struct
 import sys
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -15,6 +16,8 @@ from .sources import FileName, Source
 
 READ_BY_ALL = 0o044
 POSIX_ACL = "system.posix_acl_access"
+# The tags of an ACL's entries for named users, groups and their mask.
+NOT_IN_MODE = 0x1E
 
 
 class Readers(NamedTuple):
@@ -55,13 +58,19 @@ def readers_of(source: Source) -> Readers:
         bits &= found.st_mode << 2
     elif not stat.S_ISREG(found.st_mode):
         return EVERYONE
-    if bits == READ_BY_ALL:
-        return EVERYONE
-    # With another group, or without the ACL, the same bits would stand for other users.
-    with suppress(AttributeError, OSError):
-        os.getxattr(file, POSIX_ACL)
+    if has_denying_acl(file, needed=0o5 if stat.S_ISDIR(found.st_mode) else 0o4):
         return NOBODY
-    return Readers(bits, found.st_gid)
+    # With another group, the same bits would stand for other users.
+    return EVERYONE if bits == READ_BY_ALL else Readers(bits, found.st_gid)
+
+
+def has_denying_acl(file: FileName | int, needed: int) -> bool:
+    """Returns whether an ACL keeps a user or a group from reading, which the mode does not show."""
+    try:
+        entries = struct.iter_unpack("<HHI", os.getxattr(file, POSIX_ACL)[4:])
+    except (AttributeError, OSError):
+        return False
+    return any(tag & NOT_IN_MODE and rights & needed != needed for tag, rights, _ in entries)
 
 
 def directories_to(top: FileName, path: str) -> tuple[Path, ...]:

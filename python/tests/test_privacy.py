@@ -14,7 +14,7 @@ from unittest import skipUnless
 from support import PROGRAM, ROOT, NodeTest
 
 from compute_node.distributed import map_files
-from compute_node.new_files import NOBODY, POSIX_ACL, Readers
+from compute_node.new_files import EVERYONE, NOBODY, POSIX_ACL, Readers
 from compute_node.sessions import Session
 
 TEXT = ROOT / "rustfmt.toml"
@@ -55,12 +55,14 @@ class PrivacyTest(NodeTest):
         self.assertEqual(Readers(0o040, os.getegid() + 1).mode_in(self.here), 0o600)
 
     @skipUnless(sys.platform == "linux", "other systems have other ACLs")
-    def test_the_mask_of_an_acl_is_no_right_of_the_group(self) -> None:
+    def test_an_acl_counts_only_if_it_denies(self) -> None:
         file = Path(shutil.copy(TEXT, self.here))
-        entries = [(1, 6, -1), (2, 4, 54_321), (4, 0, -1), (16, 4, -1), (32, 0, -1)]
-        acl = b"".join(struct.pack("<HHi", *entry) for entry in entries)
-        os.setxattr(file, POSIX_ACL, struct.pack("<I", 2) + acl)
-        self.assertEqual((file.stat().st_mode & 0o777, Readers.of(file)), (0o640, NOBODY))
+        cases = {(4, 0, 0): NOBODY, (0, 4, 4): NOBODY, (6, 4, 4): EVERYONE}
+        for (user, group, others), readers in cases.items():
+            entries = [(1, 6, -1), (2, user, 54_321), (4, group, -1), (16, 4, -1), (32, others, -1)]
+            acl = b"".join(struct.pack("<HHi", *entry) for entry in entries)
+            os.setxattr(file, POSIX_ACL, struct.pack("<I", 2) + acl)
+            self.assertEqual(Readers.of(file), readers)
 
     def map_files(self, files: Path, out: Path) -> None:
         with ThreadPoolExecutor(1) as pool:

@@ -232,14 +232,21 @@ fn a_private_directory_protects_the_results_of_its_files() {
         assert_eq!(modes_after("run copy.wat texts/closed/deep"), "644");
         assert_eq!(modes_after("run copy.wat texts/closed/deep/a.png"), "644");
     }
-    // The group's bits are then the mask of the ACL, and not the rights of the group.
-    let entries = [(1, 7, !0), (2, 5, 54_321), (4, 0, !0), (16, 5, !0), (32, 0, !0)];
-    let entry = |(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat();
-    let acl = [vec![2, 0, 0, 0], entries.map(entry).concat()].concat();
-    let flags = rustix::fs::XattrFlags::empty();
-    rustix::fs::setxattr(here.path("texts/closed"), "system.posix_acl_access", &acl, flags)
-        .unwrap();
-    assert_eq!(modes_after("run copy.wat texts"), "600 644");
+    let set_acl = |path: &str, [user, group, others]: [u8; 3]| {
+        let entries =
+            [(1, 7, !0), (2, user, 54_321), (4, group, !0), (16, 5, !0), (32, others, !0)];
+        let entry = |(tag, bits, id)| [[tag, 0, bits, 0], u32::to_le_bytes(id)].concat();
+        let acl = [vec![2, 0, 0, 0], entries.map(entry).concat()].concat();
+        let flags = rustix::fs::XattrFlags::empty();
+        rustix::fs::setxattr(here.path(path), "system.posix_acl_access", &acl, flags).unwrap();
+    };
+    // The mode shows the mask of the ACL in place of the group's rights.
+    for path in ["texts/closed", "texts/closed/deep/a.png"] {
+        for (rights, expected) in [([5, 0, 0], "600"), ([0, 5, 5], "600"), ([5, 5, 5], "644")] {
+            set_acl(path, rights);
+            assert_eq!(modes_after("run copy.wat texts"), format!("{expected} 644"), "{rights:?}");
+        }
+    }
 }
 
 #[test]
