@@ -2,8 +2,10 @@
 
 use std::fs::{self, File};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use compute_base::private_file::directory_of;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::connections::{ClosedDatabase, IS_OPEN, PAUSES, check_closed};
@@ -64,9 +66,17 @@ fn move_database(from: &Path, to: &Path, held: Option<ClosedDatabase>) -> io::Re
 /// program has opened one of the former databases, which none can do after the first move.
 pub fn replace_closed(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
     swap_with_placeholder(path, kept)?;
-    let closed = check_closed(kept);
-    replace_placeholder(if closed.is_ok() { new } else { kept }, path)?;
-    closed.map(drop)
+    match check_closed(kept).and_then(|_| move_beside(new, kept)) {
+        Ok(new) => replace_placeholder(&new, path),
+        Err(error) => replace_placeholder(kept, path).and(Err(error)),
+    }
+}
+
+/// Returns the unique name that `new` gets in the directory of `kept`.
+fn move_beside(new: &Path, kept: &Path) -> io::Result<PathBuf> {
+    let mut names = tempfile::Builder::new();
+    names.prefix("meanwhile-").disable_cleanup(true);
+    Ok(names.make_in(directory_of(kept), |name| rename_new(new, name))?.path().to_owned())
 }
 
 /// Leaves an empty file for a folder, and an empty directory for a file. No program can then
@@ -74,17 +84,22 @@ pub fn replace_closed(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
 fn swap_with_placeholder(from: &Path, to: &Path) -> io::Result<()> {
     let is_folder = !is_file_or_link(from);
     match is_folder {
-        true => drop(File::create_new(to)?),
+        true => create_read_only(to)?,
         false => fs::create_dir(to)?,
     }
     exchange(from, to).or_else(|_| {
         // NFS and some drivers of USB drives cannot exchange.
         remove_placeholder(to)?;
         fs::rename(from, to)?;
-        if is_folder { File::create_new(from).map(drop) } else { reserve_name(from) }
+        if is_folder { create_read_only(from) } else { reserve_name(from) }
     })
 }
 
+fn create_read_only(path: &Path) -> io::Result<()> {
+    File::options().write(true).create_new(true).mode(0o444).open(path).map(drop)
+}
+
+/// `from` must be among the kept files: what somebody has put at the `placeholder` stays there.
 fn replace_placeholder(from: &Path, placeholder: &Path) -> io::Result<()> {
     if exchange(from, placeholder).is_err() {
         return remove_placeholder(placeholder).and_then(|()| rename_new(from, placeholder));
@@ -93,8 +108,13 @@ fn replace_placeholder(from: &Path, placeholder: &Path) -> io::Result<()> {
     Ok(())
 }
 
+/// Fails unless the file or the directory is empty.
 fn remove_placeholder(path: &Path) -> io::Result<()> {
-    if is_file_or_link(path) { fs::remove_file(path) } else { fs::remove_dir(path) }
+    match path.symlink_metadata()? {
+        found if found.is_dir() => fs::remove_dir(path),
+        found if found.is_file() && found.len() == 0 => fs::remove_file(path),
+        _ => Err(io::ErrorKind::AlreadyExists.into()),
+    }
 }
 
 fn exchange(one: &Path, other: &Path) -> io::Result<()> {

@@ -163,7 +163,7 @@ fn replace(new: &Path, path: &Path, kept: &Path) -> io::Result<()> {
     if check_closed(path)? {
         return replace_closed(new, path, kept);
     }
-    fs::rename(new, kept)?;
+    rename_new(new, kept)?;
     if renameat_with(CWD, kept, CWD, path, RenameFlags::EXCHANGE).is_ok() {
         return Ok(());
     }

@@ -109,6 +109,10 @@ def use_copy(event):
             connection.close()
 
 
+def killer(call, count):
+    return ["strace", "-f", "-o", "/dev/null", f"--trace={call}", f"--inject={call}:signal=KILL:when={count}"]
+
+
 def deliver(kill_at):
     """Returns what the receiver has said."""
     global kills_without_database
@@ -117,9 +121,8 @@ def deliver(kill_at):
         succeed("laptop", "courier", "send", "field", "--incremental")
         succeed("laptop", "courier", "export", "stick")
         if kill_at and attempt == 0:
-            former, (call, count) = snapshot(COPY), kill_at
-            strace = ["strace", "-f", "-o", "/dev/null", f"--trace={call}", f"--inject={call}:signal=KILL:when={count}"]
-            run("office", "courier", "import", "stick", before=strace)
+            former = snapshot(COPY)
+            run("office", "courier", "import", "stick", before=killer(*kill_at))
             found = snapshot(COPY)
             assert COPY.name not in found or found in (former, snapshot(SOURCE)), "two versions are paired"
             kills_without_database += COPY.name not in found
@@ -231,6 +234,10 @@ def has_kept(name, is_directory):
     return any(name in (directories if is_directory else files) for _, directories, files in os.walk("in/.kept"))
 
 
+def kept_contents():
+    return {file.read_bytes() for file in Path("in/.kept").rglob("*") if file.is_file()}
+
+
 def export_whole(sent, version):
     with closing(sqlite3.connect("whole/sent.db", isolation_level=None)) as database:
         database.execute(f"pragma user_version = {version}")
@@ -271,6 +278,30 @@ for sent, copy in (["whole"], "whole/sent.db"), (["whole/sent.db", "sent.db-jour
     assert copy.read_bytes() == former
     succeed("office", "courier", "import", "stick")
     assert copy.read_bytes() == Path("whole/sent.db").read_bytes()
+
+print("sent whole, while the receiver moves a file to its name", flush=True)
+for version, (sent, copy) in enumerate([(["whole"], "whole/sent.db"), (["whole/sent.db"], "sent.db")], start=3):
+    place, copy = Path("in/laptop", Path(sent[0]).name), Path("in/laptop", copy)
+    former, was_folder = copy.read_bytes(), place.is_dir()
+    Path("mine").write_text(mine := f"mine {version}")
+    export_whole(sent, version)
+    importing = import_slowly(lambda place=place, was_folder=was_folder: place.is_dir() != was_folder)
+    subprocess.run(["mv", "mine", place], check=True)
+    importing.wait()
+    succeed("office", "courier", "import", "stick")
+    assert copy.read_bytes() == Path("whole/sent.db").read_bytes()
+    assert {former, mine.encode()} <= kept_contents()
+
+print("sent whole, and killed at each move", flush=True)
+copy, kills_with_placeholder = Path("in/laptop/whole/sent.db"), 0
+for count in range(1, 5):
+    former = copy.read_bytes()
+    export_whole(["whole"], 10 + count)
+    run("office", "courier", "import", "stick", before=killer("renameat2", count))
+    kills_with_placeholder += copy.parent.is_file()
+    succeed("office", "courier", "import", "stick")
+    assert copy.read_bytes() == Path("whole/sent.db").read_bytes() and former in kept_contents()
+assert kills_with_placeholder
 
 # Not each architecture has the calls with a `?`.
 CALLS = ["?rename,?renameat", "renameat2", "linkat", "?unlink,unlinkat"]
