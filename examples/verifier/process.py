@@ -8,7 +8,7 @@ from wasi import DIRECTORY, LOG, OUTPUT, SLICE
 
 QUESTION_GAS, KEPT_BYTES_MAX = 4_096, 16 << 20
 # To seek, tell, write, allocate, and set the size.
-FILE_RIGHTS = 1 << 2 | 1 << 5 | 1 << 6 | 1 << 8 | 1 << 22
+FILE_RIGHTS = 1 << 2 | 1 << 5 | 1 << 6 | 1 << 8 | 1 << 19 | 1 << 22
 
 
 class ProcessRun(ChangesRun):

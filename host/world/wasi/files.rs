@@ -26,8 +26,8 @@ pub const READ_RIGHT: u64 = 1 << 1;
 pub const WRITE_RIGHT: u64 = 1 << 6;
 /// The right to list a directory. Programs take a file that has it for one that can be read.
 const LIST_RIGHT: u64 = 1 << 14;
-/// The rights that no directory has: to seek, tell, write, allocate, and set the size.
-const FILE_RIGHTS: u64 = 1 << 2 | 1 << 5 | WRITE_RIGHT | 1 << 8 | 1 << 22;
+/// The rights that no directory has: to seek, tell, write, allocate, and set a size.
+const FILE_RIGHTS: u64 = 1 << 2 | 1 << 5 | WRITE_RIGHT | 1 << 8 | 1 << 19 | 1 << 22;
 
 /// Bytes by which a file grows for each unit of gas. They need new memory of the host.
 pub const NEW_BYTES_PER_UNIT: u64 = 8;
@@ -43,6 +43,12 @@ pub const fn file_type(kind: ContentKind) -> u8 {
 }
 
 impl HostState {
+    /// Returns whether a node is a directory that refuses the calls for files, as from world 5.
+    pub(super) fn is_strict_directory(&mut self, inode: Inode) -> bool {
+        self.world_start.settings.version >= WorldVersion::V5
+            && self.kind(inode) == ContentKind::Directory
+    }
+
     /// Returns the length of a file, and 0 for a directory.
     pub fn size(&mut self, inode: Inode) -> u64 {
         // The input notes each query of its length, so only a call for its size may query it.
@@ -139,18 +145,18 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
 
     pub fn fd_fdstat_get(&mut self, fd: u32, result: u32) -> WasiResult<()> {
         self.pay(24, 0)?;
-        let world = self.run.world();
-        let Descriptor { inode, flags, can_read, can_write, .. } = *world.descriptor(fd)?;
-        let node = world.files.node(inode);
-        let missing = if node.is_directory() {
-            if world.start.settings.version >= WorldVersion::V5 { FILE_RIGHTS } else { 0 }
+        let Descriptor { inode, flags, can_read, can_write, .. } =
+            *self.run.world().descriptor(fd)?;
+        let kind = self.run.kind(inode);
+        let missing = if kind == ContentKind::Directory {
+            if self.run.is_strict_directory(inode) { FILE_RIGHTS } else { 0 }
         } else {
             let [read, write] = [(can_read, READ_RIGHT), (can_write, WRITE_RIGHT)]
                 .map(|(can, right)| if can { 0 } else { right });
             LIST_RIGHT | read | write
         };
         let mut status = [0; 24];
-        status[0] = file_type(node.content.kind());
+        status[0] = file_type(kind);
         status[2..4].copy_from_slice(&flags.to_le_bytes());
         status[8..16].copy_from_slice(&(ALL_RIGHTS & !missing).to_le_bytes());
         status[16..24].copy_from_slice(&ALL_RIGHTS.to_le_bytes());
@@ -210,6 +216,10 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
     pub fn fd_allocate(&mut self, fd: u32, offset: u64, bytes: u64) -> WasiResult<()> {
         self.observe_open(fd, Need::Attributes)?;
         let inode = self.run.world().descriptor(fd).map(|it| it.inode);
+        if inode.is_ok_and(|inode| self.run.is_strict_directory(inode)) {
+            self.pay(0, 0)?;
+            return Err(Errno::BadFile.into());
+        }
         let size = inode.map_or(0, |inode| self.run.size(inode));
         match offset.checked_add(bytes) {
             Some(end) if end > size => self.fd_filestat_set_size(fd, end),

@@ -239,8 +239,9 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
             }
         };
         let is_read_only = self.run.world().files.node(inode).is_read_only();
+        let refuses_writer = !only_directory || self.run.is_strict_directory(inode);
         match self.run.kind(inode) {
-            ContentKind::Directory if (can_write && !only_directory) || is_truncated => {
+            ContentKind::Directory if (can_write && refuses_writer) || is_truncated => {
                 return Err(Errno::IsDirectory.into());
             }
             ContentKind::Directory => {}

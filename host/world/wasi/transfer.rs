@@ -7,7 +7,7 @@ use crate::choice::Choice;
 use crate::interrupt::HostInterrupt;
 use crate::memory::{GuestMemory, pieces};
 use crate::world::{
-    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, Inode, Need, WasiResult, WorldVersion,
+    Content, ContentKind, Descriptor, Errno, FILE_BYTES_MAX, Inode, Need, WasiResult,
 };
 
 /// Most buffers of one call.
@@ -168,8 +168,7 @@ impl<M: GuestMemory + ?Sized> HostCall<'_, M> {
         let count: u64 = buffers.iter().map(|(_, len)| u64::from(*len)).sum();
         self.pay(count, 0)?;
         let Descriptor { inode, flags, can_write, .. } = *self.run.world().descriptor(fd)?;
-        let is_directory = self.run.kind(inode) == ContentKind::Directory;
-        if !can_write || is_directory && self.run.world_start.settings.version >= WorldVersion::V5 {
+        if !can_write || self.run.is_strict_directory(inode) {
             return Err(Errno::BadFile.into());
         }
         if count > u64::from(u32::MAX) {

@@ -60,8 +60,9 @@ impl World {
         }
         let files = Files::new(FileTime::START);
         let first = FirstFiles { files, tops: Vec::new(), has_top: false, scratch: None };
-        let (origins, unlisted) = Default::default();
-        world.demand = Some(Box::new(Demand { first, origins, absent, unlisted, seed: None }));
+        let demand =
+            Demand { first, origins: HashMap::new(), absent, unlisted: Vec::new(), seed: None };
+        world.demand = Some(Box::new(demand));
         world
     }
 
@@ -104,7 +105,8 @@ impl World {
 
     /// Takes the answer to that question. Returns `None` if it is invalid.
     pub(crate) fn learn(&mut self, need: Need<'_>, answer: SharedBytes) -> Option<()> {
-        let (files, demand) = (&mut self.files, self.demand.as_mut()?);
+        let files = &mut self.files;
+        let demand = self.demand.as_mut()?;
         match need {
             Need::Top => demand.add_top(files, serde_json::from_slice(&answer).ok()?)?,
             Need::Name(parent, name) => {
@@ -144,7 +146,8 @@ impl World {
 
     /// Adds `/tmp`, `/dev` or a device as an alias, if the name is missing and means one of them.
     pub(crate) fn add_own_entry(&mut self, parent: Inode, name: &[u8]) -> Option<()> {
-        let (files, demand) = (&mut self.files, self.demand.as_mut()?);
+        let files = &mut self.files;
+        let demand = self.demand.as_mut()?;
         let directory = |is_read_only| Content::Directory(Directory::with(parent, is_read_only));
         let content = match (demand.origins.get(&parent)?.path.as_str(), name) {
             ("", b"tmp") => directory(false),

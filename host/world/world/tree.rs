@@ -1,18 +1,20 @@
 //! Tree of files in memory. It depends on nothing but the calls of the guest: inodes and entries
 //! are numbered in the order of their creation, and are listed in that order.
 
+mod node;
+mod written;
+
 use std::collections::HashMap;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use super::directory::{ContentKind, Directory, DirectoryEntry, Inode};
+pub use self::node::{Content, WorldNode};
+use super::directory::{Directory, DirectoryEntry, Inode};
 use super::errno::{Errno, WasiResult};
 use super::file_bytes::{FileBytes, GivenFile};
 use super::file_time::FileTime;
 use crate::asset::SharedBytes;
 use crate::interrupt::HostInterrupt;
-use crate::streams::StandardStream;
 
 /// Maximum files, directories and links, and maximum entries of all directories.
 pub const NODES_MAX: usize = 65_536;
@@ -23,64 +25,6 @@ pub const ROOT: Inode = 1;
 
 /// Listing positions of `.` and `..`. Entries follow.
 const FIRST_ENTRY: u64 = 2;
-
-/// Length of a path from which a remark names a directory instead of its files.
-const NAMED_PATH_BYTES_MAX: usize = 512;
-
-/// The content of a node.
-#[derive(Clone, Serialize, Deserialize)]
-pub enum Content {
-    Directory(Directory),
-    File(FileBytes),
-    /// The input of the run.
-    Input,
-    /// The asset with this index.
-    Asset(usize),
-    /// The output of the run.
-    Output,
-    /// The log of the run.
-    Log,
-    /// The device that is empty, and forgets what is written.
-    Null,
-    /// The device that has the random bytes of the run.
-    Random,
-    /// A symbolic link.
-    Link(Arc<[u8]>),
-    /// A standard stream of a run whose output is `changes`.
-    Pipe(StandardStream),
-    /// The input of the run, as a pipe.
-    Stdin,
-}
-
-impl Content {
-    pub const fn kind(&self) -> ContentKind {
-        match self {
-            Self::Directory(_) => ContentKind::Directory,
-            Self::File(_) => ContentKind::File,
-            Self::Input => ContentKind::Input,
-            Self::Asset(_) => ContentKind::Asset,
-            Self::Output => ContentKind::Output,
-            Self::Log => ContentKind::Log,
-            Self::Null => ContentKind::Null,
-            Self::Random => ContentKind::Random,
-            Self::Link(_) => ContentKind::Link,
-            Self::Pipe(_) => ContentKind::Pipe,
-            Self::Stdin => ContentKind::Stdin,
-        }
-    }
-}
-
-/// A file, directory or link.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct WorldNode {
-    pub content: Content,
-    pub links: u64,
-    /// Number of descriptors that refer to the node. It lives until they are closed.
-    pub descriptors: u32,
-    pub accessed: FileTime,
-    pub modified: FileTime,
-    pub changed: FileTime,
-}
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Files {
@@ -94,22 +38,6 @@ pub struct Files {
     /// The number of nodes that have come on demand. They do not count toward [`NODES_MAX`].
     #[serde(skip)]
     adopted: usize,
-}
-
-impl WorldNode {
-    pub const fn is_directory(&self) -> bool {
-        matches!(self.content, Content::Directory(_))
-    }
-
-    /// Returns whether the node belongs to the input, the assets or a read-only directory.
-    pub const fn is_read_only(&self) -> bool {
-        match &self.content {
-            Content::Directory(directory) => directory.is_read_only,
-            Content::Input | Content::Asset(_) => true,
-            Content::File(FileBytes::Given(file)) => file.is_read_only,
-            _ => false,
-        }
-    }
 }
 
 impl Files {
@@ -248,7 +176,8 @@ impl Files {
         content: Content,
         is_listed: bool,
     ) -> Result<Inode, Errno> {
-        let (position, inode) = (self.next_entry, self.last_inode + 1);
+        let position = self.next_entry;
+        let inode = self.last_inode + 1;
         let Content::Directory(directory) = &mut self.node_mut(parent).content else {
             return Err(Errno::NotDirectory);
         };
@@ -481,57 +410,6 @@ impl Files {
             _ => 0,
         };
         self.nodes.remove(&inode);
-    }
-
-    /// Returns the file in `/out`, or at a path that begins with a slash.
-    pub(crate) fn find_output(&self, file: &str) -> Option<Inode> {
-        match file.strip_prefix('/') {
-            None => self.find(&[b"out", file.as_bytes()]),
-            Some(path) => self.find(&path.split('/').map(str::as_bytes).collect::<Vec<_>>()),
-        }
-    }
-
-    /// Takes the bytes of that file.
-    pub(crate) fn take_file(&mut self, file: &str) -> Option<Vec<u8>> {
-        self.own_bytes(self.find_output(file)?).ok().map(std::mem::take)
-    }
-
-    /// Returns the paths of some files that the guest has written, at most `paths_max`.
-    pub fn written(&self, paths_max: usize) -> Vec<String> {
-        self.written_except(paths_max, |_| false)
-    }
-
-    /// Does the same, without the files at or below a skipped path.
-    pub(crate) fn written_except(
-        &self,
-        paths_max: usize,
-        is_skipped: impl Fn(&str) -> bool,
-    ) -> Vec<String> {
-        let mut written = Vec::new();
-        let is_own = |node: &WorldNode| matches!(node.content, Content::File(FileBytes::Own(_)));
-        // Most runs write no file, and need no paths of their root tree.
-        if !self.nodes.values().any(is_own) {
-            return written;
-        }
-        let mut waiting = vec![(ROOT, String::new())];
-        while let Some((inode, path)) = waiting.pop() {
-            match &self.node(inode).content {
-                _ if inode != ROOT && is_skipped(&path) => {}
-                Content::Directory(_) if path.len() > NAMED_PATH_BYTES_MAX => written.push(path),
-                Content::File(FileBytes::Own(_)) => written.push(path),
-                Content::Directory(directory) => {
-                    let entries = directory.by_name().into_iter().rev();
-                    waiting.extend(entries.map(|(name, inode)| {
-                        (inode, format!("{path}/{}", String::from_utf8_lossy(name)))
-                    }));
-                }
-                _ => {}
-            }
-            if written.len() >= paths_max {
-                break;
-            }
-        }
-        written
     }
 
     /// Returns the directory of this name, which is created if nothing has the name.

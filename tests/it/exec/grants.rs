@@ -125,3 +125,37 @@ fn the_null_device_takes_writes() {
         exec(&here, options, steps).is(0, "opened", "");
     }
 }
+
+/// The official suite of WASI expects these.
+#[test]
+fn a_directory_refuses_the_calls_for_files() {
+    let here = Workplace::new();
+    here.file("p/a", "");
+    let open = |rights| {
+        format!(
+            "(call $open (i32.const 3) (i32.const 0) (i32.const 0) (i32.const 1) (i32.const 2) {rights} \
+        (i64.const 0) (i32.const 0) (i32.const 40))"
+        )
+    };
+    let own_rights = "(i64.load (i32.const 16))";
+    let (bad_file, is_directory) = (8, 31);
+    for (call, code) in [
+        (open(own_rights), 0),
+        (open("(i64.const 66)"), is_directory),
+        ("(call $allocate (i32.const 3) (i64.const 0) (i64.const 1))".into(), bad_file),
+        (format!("(i64.ne (i64.and {own_rights} (i64.const 0x480164)) (i64.const 0))"), 0),
+    ] {
+        let guest = format!(
+            r#"(module
+            (import "wasi_snapshot_preview1" "fd_fdstat_get" (func $status (param i32 i32) (result i32)))
+            (import "wasi_snapshot_preview1" "fd_allocate" (func $allocate (param i32 i64 i64) (result i32)))
+            (import "wasi_snapshot_preview1" "path_open"
+              (func $open (param i32 i32 i32 i32 i32 i64 i64 i32 i32) (result i32)))
+            (import "wasi_snapshot_preview1" "proc_exit" (func $exit (param i32)))
+            (memory (export "memory") 1) (data (i32.const 0) ".")
+            (func (export "_start") (drop (call $status (i32.const 3) (i32.const 8))) (call $exit {call})))"#
+        );
+        here.file("guest.wat", guest);
+        assert_eq!(here.run("exec --dir p::. guest.wat").code, code, "{call}");
+    }
+}
