@@ -260,7 +260,6 @@ fn until_signal<T>(
     connect: impl FnOnce(&Runtime) -> anyhow::Result<BatchClient>,
     work: impl AsyncFnOnce(BatchClient) -> anyhow::Result<T>,
 ) -> anyhow::Result<Option<T>> {
-    process::check_threads(process::THREADS_RESERVED)?;
     let runtime = runtime()?;
     let client = connect(&runtime)?;
     runtime.spawn(leave_if_nobody_reads());

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use compute_base::digest::Digest;
-use compute_jobs::job::{RunRequest, SliceId, Tenant};
+use compute_jobs::job::{OpenSlice, RunRequest, SliceId, Tenant};
 use compute_sandbox::meter::QUANTUM;
 use compute_sandbox::{CodeTier, Execution, OutputListener};
 use parking_lot::Mutex;
@@ -26,6 +26,8 @@ struct Counters {
     listener: Option<OutputListener>,
     timeout_log: Mutex<Vec<u8>>,
     finished: Mutex<Option<FinishedGuest>>,
+    /// The slice that such a guest has read.
+    slice: Mutex<Option<OpenSlice>>,
 }
 
 /// A guest that has ended, before its result has a proof.
@@ -49,8 +51,13 @@ impl RunProgress {
     }
 
     /// Creates the counters of a run whose guest has ended already.
-    pub(super) fn after(guest: FinishedGuest) -> Self {
-        Self(Arc::new(Counters { finished: Mutex::new(Some(guest)), ..Counters::default() }))
+    pub(super) fn after(guest: FinishedGuest, slice: Option<OpenSlice>) -> Self {
+        let finished = Mutex::new(Some(guest));
+        Self(Arc::new(Counters { finished, slice: Mutex::new(slice), ..Counters::default() }))
+    }
+
+    pub(super) fn take_slice(&self) -> Option<OpenSlice> {
+        self.0.slice.lock().take()
     }
 
     pub(super) fn take_finished(&self) -> Option<FinishedGuest> {

@@ -261,7 +261,8 @@ impl Batch {
         let runs = slices.into_iter().enumerate().map(move |(index, slice)| {
             let ReadySlice { file, request, known_output } = slice;
             let (runner, unfinished) = (runner.clone(), unfinished.clone());
-            let (wanted, link) = (wanted.clone(), link.clone());
+            let wanted = wanted.clone();
+            let link = link.clone();
             async move {
                 let request = match request {
                     Ok(request) => request,

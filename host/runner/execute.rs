@@ -50,7 +50,8 @@ impl RunnerCore {
     ) -> Result<OpenedSlice, RunError> {
         request.job.settings.check()?;
         let clock = Instant::now();
-        let slice = request.slice.open(&self.hash_threads, progress.bytes_counter())?;
+        let open = || request.slice.open(&self.hash_threads, progress.bytes_counter());
+        let slice = progress.take_slice().map_or_else(open, Ok)?;
         Ok(OpenedSlice { slice, opening: clock.elapsed() })
     }
 

@@ -2,8 +2,8 @@
 //! has ended. The result then takes the usual path of that job.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, OnceLock};
 use std::thread::Builder;
 
 use compute_base::binary::Binary;
@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
-use super::active_runs::{FinishedGuest, RunProgress};
+use super::active_runs::RunProgress;
 use super::attempt::CancelOnDrop;
 use super::command_link::CommandLink;
 use super::execute::invocation_of;
@@ -37,19 +37,21 @@ impl WorkloadRunner {
         directory: PathBuf,
     ) -> Result<RunAnswer, RunError> {
         let caller = CancelOnDrop::default();
-        let (core, is_cancelled) = (self.0.clone(), caller.is_gone.clone().into());
+        let core = self.0.clone();
+        let is_cancelled = caller.is_gone.clone().into();
         let (reply, ended) = oneshot::channel();
         let runtime = Handle::current();
         let run = move || {
             let _runtime = runtime.enter();
-            let (priority, control) = (request.options.priority, RunControl::default());
+            let priority = request.options.priority;
+            let control = RunControl::default();
             let control = RunControl { is_cancelled, ..control };
             let ran = priority.during(move || core.run_for_command(request, &directory, control));
             drop(reply.send(ran));
         };
         Builder::new().name("process".to_owned()).spawn(run).map_err(SandboxError::Thread)?;
-        let (request, guest) = ended.await.map_err(|_| RunError::Lost)??;
-        self.run_watched(request.without_reuse(), &RunProgress::after(guest)).await
+        let (request, progress) = ended.await.map_err(|_| RunError::Lost)??;
+        self.run_watched(request.without_reuse(), &progress).await
     }
 }
 
@@ -60,19 +62,16 @@ impl RunnerCore {
         mut request: RunRequest,
         directory: &Path,
         control: RunControl,
-    ) -> Result<(RunRequest, FinishedGuest), RunError> {
+    ) -> Result<(RunRequest, RunProgress), RunError> {
         let of_link = |error| SandboxError::Input(InputError::Io(error));
         let link = Arc::new(Mutex::new(CommandLink::connect(directory).map_err(of_link)?));
         let progress = RunProgress::default();
         let active = self.active.begin(&request, &progress);
-        let fetched = Arc::new(OnceLock::new());
-        let input = CommandInput {
-            core: self.clone(),
-            link: link.clone(),
-            fetched: fetched.clone(),
-            open: None,
-        };
-        let (streams, is_cancelled) = (link.clone(), control.is_cancelled.clone());
+        let fetched = Arc::new(Mutex::new(None));
+        let input =
+            CommandInput { core: self.clone(), link: link.clone(), fetched: fetched.clone() };
+        let streams = link.clone();
+        let is_cancelled = control.is_cancelled.clone();
         let listener = move |piece: &[u8]| {
             if streams.lock().wrote(piece).is_err() {
                 is_cancelled.store(true, Ordering::Relaxed);
@@ -88,20 +87,21 @@ impl RunnerCore {
         drop(active);
         // The reply also tells that the command has printed the streams.
         let root = link.lock().end(guest.as_ref().is_ok_and(|it| it.execution.has_read.time));
-        let (guest, root) = (guest?, root.map_err(of_link)?);
+        let guest = guest?;
+        let root = root.map_err(of_link)?;
 
         let settings = &mut request.job.settings;
         if !root.is_empty() {
             let digest = Digest::of(&root);
             settings.assets.push(Asset::known(SharedBytes::of(root), digest).named(ROOT_TREE));
         }
-        match fetched.get() {
-            Some(slice) => request.slice = slice.clone().with_names(request.slice.names().clone()),
-            None => {
-                Arc::make_mut(&mut settings.world).input = JobInput::Stdin(StdinAccess::Withheld)
-            }
-        }
-        Ok((request, guest))
+        let Some(FetchedInput { slice, open }) = fetched.lock().take() else {
+            Arc::make_mut(&mut settings.world).input = JobInput::Stdin(StdinAccess::Withheld);
+            return Ok((request, RunProgress::after(guest, None)));
+        };
+        // The job must have the bytes that the guest has read.
+        request.slice = slice.expecting(open.digest()).with_names(request.slice.names().clone());
+        Ok((request, RunProgress::after(guest, Some(open))))
     }
 }
 
@@ -117,32 +117,34 @@ impl AnswerSource for CommandAnswers {
 struct CommandInput {
     core: Arc<RunnerCore>,
     link: SharedLink,
-    fetched: Arc<OnceLock<Slice>>,
-    open: Option<OpenSlice>,
+    fetched: Arc<Mutex<Option<FetchedInput>>>,
+}
+
+struct FetchedInput {
+    slice: Slice,
+    open: OpenSlice,
 }
 
 impl Input for CommandInput {
     fn len(&self) -> u64 {
-        self.open.as_ref().map_or(0, Input::len)
+        self.fetched.lock().as_ref().map_or(0, |input| input.open.len())
     }
 
     fn digest(&self) -> Digest {
-        self.open.as_ref().map_or_else(|| Digest::of(b""), Input::digest)
+        self.fetched.lock().as_ref().map_or_else(|| Digest::of(b""), |input| input.open.digest())
     }
 
     fn read(&mut self, offset: u64, buffer: &mut [u8]) -> Result<(), InputError> {
-        self.open.as_mut().map_or(Ok(()), |open| open.read(offset, buffer))
+        self.fetched.lock().as_mut().map_or(Ok(()), |input| input.open.read(offset, buffer))
     }
 
     fn fetch(&mut self) -> Result<(), InputError> {
-        if self.open.is_none() {
+        let mut fetched = self.fetched.lock();
+        if fetched.is_none() {
             let path = Binary(self.link.lock().input()?).into_path();
             let slice = Slice::from_file(path, u64::MAX).map_err(std::io::Error::other)?;
             let open = slice.open(&self.core.hash_threads, &Default::default());
-            let open = open.map_err(std::io::Error::other)?;
-            // The job must have the bytes that the guest has read.
-            self.fetched.get_or_init(|| slice.expecting(open.digest()));
-            self.open = Some(open);
+            *fetched = Some(FetchedInput { slice, open: open.map_err(std::io::Error::other)? });
         }
         Ok(())
     }

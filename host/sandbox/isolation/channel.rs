@@ -30,8 +30,8 @@ const MESSAGE_BYTES_MAX: usize = 128 << 10;
 /// message.
 pub const INLINE_BYTES_MAX: u64 = 16 << 10;
 
-/// Maximum bytes of output in a message, while the guest still runs.
-pub const STREAMED_CHUNK_BYTES: usize = 32 << 10;
+/// Maximum bytes of output in a block, while the guest still runs.
+pub const STREAMED_CHUNK_BYTES: usize = 256 << 10;
 
 /// Bytes of the first message, which comes with the files of the code and of the snapshot: the
 /// digest of the host's engine settings, and the bits below.
@@ -132,12 +132,12 @@ pub enum WorkerMessage {
     Ended(RunEnd),
     /// The run has no result.
     Failed(RunFault),
-    /// Output that the guest has just written.
-    Wrote(Vec<u8>),
+    /// A block follows, with output that the guest has just written.
+    Wrote,
     /// The common snapshot is complete. The host shall store it, and then write one byte. Only then
     /// does the guest get its input, so that no input can change what is stored.
     Prepared,
-    /// The host shall send the answer with [`Channel::send_answer`].
+    /// The host shall send the answer as a block.
     Ask(Question),
     /// The host shall fetch the input, and send its length and its digest.
     FetchInput,
@@ -239,23 +239,27 @@ impl<S: Read + Write> Channel<S> {
         self.stream.read_exact(&mut [0])
     }
 
-    /// Sends an answer. It does not pass through the window, which may have a part of the input.
-    pub fn send_answer(&mut self, answer: &[u8]) -> io::Result<()> {
-        self.queue(&(answer.len() as u64))?;
-        if answer.len() as u64 <= INLINE_BYTES_MAX {
-            self.outgoing.extend_from_slice(answer);
+    /// Sends bytes with their length. They do not pass through the window, which may have a part of
+    /// the input.
+    pub fn send_block(&mut self, block: &[u8]) -> io::Result<()> {
+        self.queue(&block.len())?;
+        if block.len() as u64 <= INLINE_BYTES_MAX {
+            self.outgoing.extend_from_slice(block);
             return self.flush();
         }
         self.flush()?;
-        self.stream.get_mut().write_all(answer)
+        self.stream.get_mut().write_all(block)
     }
 
-    pub fn receive_answer(&mut self) -> io::Result<Vec<u8>> {
-        let len = self.receive::<u64>()? as usize;
-        let mut answer = Vec::new();
-        answer.try_reserve_exact(len)?;
-        answer.resize(len, 0);
-        self.stream.read_exact(&mut answer).map(|()| answer)
+    pub fn receive_block(&mut self, bytes_max: usize) -> io::Result<Vec<u8>> {
+        let len = self.receive()?;
+        if len > bytes_max {
+            return Err(invalid("a block is too long"));
+        }
+        let mut block = Vec::new();
+        block.try_reserve_exact(len)?;
+        block.resize(len, 0);
+        self.stream.read_exact(&mut block).map(|()| block)
     }
 
     /// Receives a message.

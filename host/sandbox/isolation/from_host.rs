@@ -23,9 +23,8 @@ pub type WorkerChannel = Channel<File>;
 pub fn pass_on(channel: &Mutex<WorkerChannel>, output: &[u8]) {
     let mut channel = channel.lock();
     for part in output.chunks(STREAMED_CHUNK_BYTES) {
-        let message = WorkerMessage::Wrote(part.to_vec());
         // If the host has gone, the end of the run shows it.
-        let _ = channel.queue(&message).and_then(|()| channel.flush());
+        let _ = channel.queue(&WorkerMessage::Wrote).and_then(|()| channel.send_block(part));
     }
 }
 
@@ -71,7 +70,8 @@ impl HostInput {
         self.window = 0..0;
         self.half = self.half.other();
         let mut channel = self.channel.lock();
-        let (offset, bytes) = (part.start, (part.end - part.start) as u32);
+        let offset = part.start;
+        let bytes = (part.end - part.start) as u32;
         channel.queue(&WorkerMessage::ReadInput { offset, bytes, half: self.half })?;
         channel.flush()?;
         channel.wait_for_signal()?;
@@ -95,7 +95,8 @@ impl Input for HostInput {
             channel.queue(&WorkerMessage::FetchInput)?;
             channel.flush()?;
             let (len, digest): (u64, [u8; 32]) = channel.receive()?;
-            (self.len, self.digest) = (len, digest.into());
+            self.len = len;
+            self.digest = digest.into();
         }
         Ok(())
     }
@@ -127,6 +128,6 @@ impl AnswerSource for HostAnswers {
         let mut channel = self.0.lock();
         channel.queue(&WorkerMessage::Ask(question.clone()))?;
         channel.flush()?;
-        Ok(Some(SharedBytes::of(channel.receive_answer()?)))
+        Ok(Some(SharedBytes::of(channel.receive_block(usize::MAX)?)))
     }
 }

@@ -12,7 +12,7 @@ use sendfd::SendWithFd as _;
 
 use super::channel::{
     AssetHeader, Channel, HAS_MAPPED, HAS_SNAPSHOT, INLINE_BYTES_MAX, IS_BASELINE, LOAD_BYTES,
-    RunEnd, StartRun, WindowHalf, WorkerMessage, invalid,
+    RunEnd, STREAMED_CHUNK_BYTES, StartRun, WindowHalf, WorkerMessage, invalid,
 };
 use super::code_file::CodeFile;
 use super::cores::CoreShare;
@@ -336,7 +336,8 @@ impl WorkerProcess {
                 self.channel.stream().excuse_wait();
             }
             match self.channel.receive()? {
-                WorkerMessage::Wrote(output) => {
+                WorkerMessage::Wrote => {
+                    let output = self.channel.receive_block(STREAMED_CHUNK_BYTES)?;
                     streamed_bytes += output.len();
                     let listener = listener.filter(|_| streamed_bytes <= streamed_bytes_max);
                     let unwanted = || invalid("the worker sent output that has no listener");
@@ -354,7 +355,7 @@ impl WorkerProcess {
                     let answer = answers.as_mut().map(|source| source.answer(&question));
                     let answer = answer.transpose()?.flatten();
                     let answer = answer.ok_or_else(|| invalid("a question has no answer"))?;
-                    self.channel.send_answer(&answer)?;
+                    self.channel.send_block(&answer)?;
                 }
                 WorkerMessage::FetchInput => {
                     feed.input.fetch()?;

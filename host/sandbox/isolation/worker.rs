@@ -20,23 +20,18 @@ use super::channel::{
 use super::from_host::{HostAnswers, HostInput, WorkerChannel, pass_on};
 use super::shared::{SharedMemory, Side};
 use super::zygote::serve_copies;
-use crate::compiler::Compiler;
 use crate::digest::Digest;
 use crate::engine::{CodeTier, Engine};
 use crate::error::SandboxError;
 use crate::guest_engine::{GuestEngine, LoadedProgram};
 use crate::mapped::receive_assets;
-use crate::native::NativeCode;
 use crate::snapshot::{SnapshotMemory, SnapshotProgram, SnapshotWanted, run_with_hidden_state};
 use crate::threads::with_guest_stack;
 use crate::worker::{self, Bounds, Hello, ProcessPurpose};
 use compute_world::asset::{Asset, SharedBytes};
 use compute_world::decoder_run::DecoderResources;
 use compute_world::gas_meter::RunControl;
-use compute_world::gate::Admitted;
-use compute_world::input::NoInput;
 use compute_world::invocation::{Invocation, OutputListener};
-use compute_world::limits::Limits;
 use compute_world::world::WorldStart;
 
 /// Limits of a worker. Its CPU time is unlimited, because it serves many runs. Of the memory, 8 GiB
@@ -45,9 +40,6 @@ use compute_world::world::WorldStart;
 /// and for two maps of the snapshot. Mapped assets are added.
 const BOUNDS: Bounds = Bounds { cpu_seconds: u64::MAX, memory_bytes: (8 + 5 + 2 * 4) << 30 };
 
-const IDLER: &str =
-    "(module (memory (export \"memory\") 1) (func (export \"run\") (result i32) (i32.const 0)))";
-
 /// The engines of a worker, one for each kind of code.
 struct TierEngines {
     optimised: TierEngine,
@@ -55,8 +47,6 @@ struct TierEngines {
     baseline: Option<TierEngine>,
     /// Settings by which worker and host recognise each other.
     settings: Digest,
-    /// Native code of a guest that does nothing.
-    idler: Vec<u8>,
 }
 
 /// The engines for code of one compiler.
@@ -80,21 +70,8 @@ impl TierEngines {
     fn new() -> Result<Self, SandboxError> {
         let optimised = TierEngine::new(CodeTier::Optimised)?;
         let settings = optimised.running.settings_digest();
-        let unexpected = |error: &dyn std::error::Error| SandboxError::Engine(error.to_string());
-        let idler = wat::parse_str(IDLER).map_err(|error| unexpected(&error))?;
-        let idler = Admitted::new(idler).map_err(|refusal| unexpected(&refusal))?;
-        let idler = Compiler::in_process()?.compile(&idler)?;
         let baseline = TierEngine::new(CodeTier::Baseline).ok();
-        Ok(Self { optimised, baseline, settings, idler })
-    }
-
-    /// Loads and runs a guest that does nothing. Then the first real one finds most pages of this
-    /// program in place. Without that it takes 0.2 ms longer (`benches/isolation.rs`).
-    fn warm_up(&self) -> Result<(), SandboxError> {
-        // SAFETY: the compiler of this program made the code for these settings.
-        let idler = unsafe { self.optimised.running.load(NativeCode::of(&self.idler)?) }?;
-        let run = Invocation::new(Box::new(NoInput), Limits::DEFAULT);
-        self.optimised.running.run(&idler, run).map(drop)
+        Ok(Self { optimised, baseline, settings })
     }
 }
 
@@ -123,7 +100,6 @@ pub fn serve_runs() -> io::Result<()> {
     let threads = Threads::start(count, threads).unwrap_or_default();
     with_guest_stack(|| {
         denied.allow_loading()?;
-        engines.warm_up().map_err(io::Error::other)?;
         let loaded = receive_program(&engines, &socket, pagemap)?;
         let mapped = loaded.as_ref().map_or(&[][..], |loaded| &loaded.mapped);
         denied.allow_mapped(mapped.iter().map(|asset| asset.bytes().len() as u64).sum());
