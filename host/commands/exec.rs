@@ -18,6 +18,7 @@ use self::job::ProcessJob;
 pub use self::options::{EXEC_EXAMPLES, ExecArgs};
 use self::preview::{FinishedExec, PreviewSlot};
 use self::replay::EarlierRuns;
+pub use self::replay::clean_reads;
 use self::save::SavedResult;
 use self::streams::StreamPrinter;
 use self::write::CheckedChanges;
@@ -73,6 +74,7 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let Some((mut host, answer)) = run_guest(&job, host, earlier, args, session)? else {
         return Ok(ExitStatus::Interrupted as u8);
     };
+    save::keep_read_set(&host, &answer, session)?;
     let result = ChangesArchive::of(&answer.result)?;
     host.printer.finish(&result.streams())?;
     host.reader.print_notes();
@@ -85,7 +87,8 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let former = host.reader.former_entries(|path, below| {
         last.changes(path) && !is_matched(&discarded, below, false)
     })?;
-    let (first, project) = (first_entries(&former), host.reader.project());
+    let first = first_entries(&former);
+    let project = host.reader.project();
     let changes = last.compare(&first, project, &discarded)?;
     let has_failed_check = args.check && changes.iter().any(GuestChange::differs);
     let code = exit_code(args, &answer.result).max(has_failed_check.into());

@@ -6,6 +6,7 @@
 mod mounts;
 mod packed;
 mod places;
+mod secrets;
 mod disk;
 mod reader;
 mod read_set;
@@ -17,3 +18,4 @@ pub use self::packed::pack_whole;
 pub use self::places::Project;
 pub use self::read_set::{ReadSet, read_for_proof};
 pub use self::reader::{FormerEntry, ProjectReader};
+pub use self::secrets::SecretGrants;

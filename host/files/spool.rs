@@ -78,7 +78,8 @@ impl Spool {
 fn whole_file_at_stdin(bytes_max: u64) -> Option<PathBuf> {
     let mut file = File::from(io::stdin().as_fd().try_clone_to_owned().ok()?);
     let path = std::fs::read_link("/proc/self/fd/0").ok()?;
-    let (open, named) = (file.metadata().ok()?, open_regular(&path).ok()?.metadata().ok()?);
+    let open = file.metadata().ok()?;
+    let named = open_regular(&path).ok()?.metadata().ok()?;
     // A file of `/proc` or `/sys` has no blocks, and another length than it states.
     let is_whole = (open.dev(), open.ino()) == (named.dev(), named.ino())
         && open.blocks() > 0

@@ -12,7 +12,7 @@ use crate::evidence::{ClaimedJob, Evidence, EvidenceKind, StepKind};
 use crate::files::has_extension;
 use crate::library::GivenLibrary;
 use crate::report::fault;
-use crate::root_tree::GivenRoot;
+use crate::root_tree::{GivenRoot, ReadSetPlaces};
 use compute_agents::known::KnownProgram;
 use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
@@ -282,7 +282,9 @@ impl JobParts {
             let asset = self.open(path, || open_asset(name, path))?;
             assets.push((name.to_owned(), asset.digest()));
         }
-        let root = self.root.open(&options, &self.given.directories, &evidence.files.proof, job)?;
+        let places =
+            ReadSetPlaces { proof: &evidence.files.proof, packed: &self.packed, kept: &self.kept };
+        let root = self.root.open(&options, &self.given.directories, &places, job)?;
         assets.extend(root.map(|digest| (ROOT_TREE.to_owned(), digest)));
         Ok(assets)
     }

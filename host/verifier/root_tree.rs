@@ -9,8 +9,9 @@ use compute_base::digest::Digest;
 use compute_files::job_inputs::JobInputArgs;
 use compute_files::project::{GuestDirectory, ReadSet, pack_whole, read_for_proof};
 use compute_files::sensitive::SensitiveFiles;
-use compute_files::{PackedDirectory, TreeOrigin, tree};
+use compute_files::{PackedDirectory, TreeFilter, TreeOrigin, tree};
 use compute_jobs::job::Asset;
+use compute_jobs::modules::ProofParts;
 use compute_layout::{ResultLayout, assets_of};
 use compute_proof::{Job, world_of};
 use compute_sandbox::{ROOT_TREE, WorldVersion};
@@ -30,29 +31,57 @@ struct OpenedRoot {
     origins: Vec<TreeOrigin>,
 }
 
+/// The files that may have the questions of a process.
+pub struct ReadSetPlaces<'a> {
+    pub proof: &'a Path,
+    /// The files of a pack, by their digests.
+    pub packed: &'a HashMap<Digest, PathBuf>,
+    pub kept: &'a ProofParts,
+}
+
+impl ReadSetPlaces<'_> {
+    /// Makes the tree `named` again from the directories.
+    fn read_tree(
+        &self,
+        named: Digest,
+        directories: &[GuestDirectory],
+        filter: &TreeFilter,
+    ) -> anyhow::Result<PackedDirectory> {
+        let beside = ResultLayout::of_proof(self.proof).observed();
+        let kept = self.kept.read_set_path(&named);
+        let (read_set, source) = match self.packed.get(&named) {
+            Some(tree) => (ReadSet::of_tree(tree)?, tree),
+            None if !beside.exists() && kept.exists() => (ReadSet::read(&kept)?, &kept),
+            None => (ReadSet::read(&beside)?, &beside),
+        };
+        let answer = |filter: &_| read_set.answer(source, directories, filter);
+        read_for_proof(directories, filter, self.proof, Some(named), answer)
+    }
+}
+
 impl GivenRoot {
     /// Reads the tree of a proof. Returns `None` if the user has named no tree.
     pub fn open(
         &self,
         options: &JobInputArgs,
         directories: &[GuestDirectory],
-        proof: &Path,
+        places: &ReadSetPlaces<'_>,
         job: &Job,
     ) -> anyhow::Result<Option<Digest>> {
         let mut opened = self.0.lock();
+        let proof = places.proof;
         let root = options.assets().find(|(name, _)| *name == ROOT_TREE).map(|(_, path)| path);
         let named = assets_of(job).find(|(name, _)| *name == ROOT_TREE).map(|(_, it)| it);
         let filter = options.tree_filter.clone().unwrap_or_default();
         let is_on_demand =
             job.world.input().is_stdin() && world_of(&job.profile) >= Some(WorldVersion::V5);
-        if is_on_demand && root.is_none() && named.is_some() {
-            let read_set = ResultLayout::of_proof(proof).observed();
-            let answer = |filter: &_| ReadSet::answer(&read_set, directories, filter);
-            let tree = read_for_proof(directories, &filter, proof, named, answer);
+        if let Some(named) = named.filter(|_| is_on_demand && root.is_none()) {
+            let tree = || places.read_tree(named, directories, &filter);
             return Ok(match directories {
+                [] if places.packed.contains_key(&named) => None,
                 // The tree of a process without directories has only its seed.
-                [] => tree.ok().map(|it| opened.add(it)).filter(|it| named == Some(*it)),
-                _ => Some(opened.add(tree?)),
+                [] => tree().ok().map(|it| opened.add(it)).filter(|it| named == *it),
+                _ => Some(opened.add(tree()?)),
             });
         }
         if opened.whole.is_none() {

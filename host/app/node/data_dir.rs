@@ -74,8 +74,17 @@ const MADE_BY_NODES: [&str; 5] = [LOCK, CACHE_KEY, "node.key", "keys", "courier"
 const STATE_DEPTH: usize = 3;
 
 /// Directories of stores that may hold millions of files. Each file is checked when it is opened.
-const CHECKED_WHEN_OPENED: [&str; 8] =
-    ["bundles", "received", "archive", "files", "made-files", "jobs", "bought", "completions"];
+const CHECKED_WHEN_OPENED: [&str; 9] = [
+    "bundles",
+    "received",
+    "archive",
+    "files",
+    "made-files",
+    "jobs",
+    "bought",
+    "observed",
+    "completions",
+];
 
 /// A data directory often lies in a project, whose repository must not get the key. The second file
 /// protects it where the directory has a `.gitignore` of its own.

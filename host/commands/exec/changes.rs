@@ -123,7 +123,8 @@ impl<'a> LastEntries<'_, 'a> {
         let gone = first.keys().map(PathBuf::as_path).filter(|path| self.changes(path));
         let mut changes = Vec::new();
         for path in BTreeSet::from_iter(gone.chain(self.0.keys().copied())) {
-            let (before, after) = (first.get(path).cloned(), self.0.get(path).cloned().flatten());
+            let before = first.get(path).cloned();
+            let after = self.0.get(path).cloned().flatten();
             if before != after || matches!(after, Some(TreeEntry::File(_))) {
                 let outside = || format!("the guest has changed `/{}`", path.display());
                 let found = project.mount_of(path).filter(|(it, _)| !it.directory.is_read_only);

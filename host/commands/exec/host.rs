@@ -104,7 +104,8 @@ impl ProcessHost {
         let link = link.insert(CommandLink::new(listener.accept()?.0)?);
         // A kill would leave it behind.
         drop(std::fs::remove_dir_all(directory));
-        let (mut prompt, mut has_read_input) = (Some(Vec::new()), false);
+        let mut prompt = Some(Vec::new());
+        let mut has_read_input = false;
         loop {
             match link.receive().map_err(LostLink)? {
                 LinkRequest::Ask(question) => {

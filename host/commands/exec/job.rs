@@ -7,7 +7,7 @@ use crate::guest;
 use crate::step::JobStep;
 use compute_base::time::system_clock;
 use compute_files::job_inputs::JobInputArgs;
-use compute_files::project::{Project, ProjectReader};
+use compute_files::project::{Project, ProjectReader, SecretGrants};
 use compute_files::{Spool, TreeFilter};
 use compute_remote::Session;
 use compute_runner::batch::{BatchFile, BatchRequest};
@@ -30,7 +30,7 @@ impl ProcessJob {
         let project = Project::open(&args.directories, &filter)?;
         project.check_patterns(&args.directories)?;
         project.print_notes();
-        let mut reader = ProjectReader::new(project, &args.allow_secret)?;
+        let mut reader = ProjectReader::new(project, SecretGrants::of_option(&args.allow_secret)?);
 
         let mut inputs = JobInputArgs::default().with_args(args.guest_args().to_vec());
         inputs.limits = args.limits;

@@ -19,11 +19,13 @@ use super::preview::short_hash;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::private_file;
-use compute_base::storage::digest_of;
+use compute_base::storage::{digest_of, if_exists};
 use compute_runner::RunAnswer;
 use compute_runner::batch::{AssetSource, BatchAsset, BatchRequest, GuestSource};
 use compute_sandbox::process::Question;
 use compute_sandbox::{JobInput, Outcome, ROOT_TREE, StdinAccess};
+
+const READS: &str = "reads";
 
 /// Runs of one command that are kept, such as those on several branches.
 const RUNS_MAX: usize = 4;
@@ -41,8 +43,8 @@ struct EarlierRun {
     module: Digest,
     /// Each question, with the hash of its answer.
     answers: Vec<(Question, u64)>,
-    /// The digest of standard input, if the guest has read that.
-    input: Option<Digest>,
+    /// The length and the digest of standard input, if the guest has read that.
+    input: Option<(u64, Digest)>,
     /// The transcript before that, for which the writer of the input may wait.
     prompt: Vec<u8>,
 }
@@ -75,7 +77,7 @@ impl EarlierRuns {
         let mounts = host.reader.project().mounts.iter();
         let places = Vec::from_iter(mounts.map(|it| Binary::of_path(it.directory.guest.clone())));
         let key = Digest::of(&serde_json::to_vec(&(guest, job, places))?);
-        let path = state.with_file_name("cache").join("reads").join(key.to_string());
+        let path = state.with_file_name("cache").join(READS).join(key.to_string());
         let stored = private_file::read(&path, FILE_BYTES_MAX).ok();
         let runs = stored.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
         Ok(Self { path, runs, is_time_unpinned: unpinned.time })
@@ -100,12 +102,13 @@ impl EarlierRuns {
             let mut request = job.request.clone();
             request.job.guest = GuestSource::Stored(run.module);
             request.job.world.input = JobInput::Stdin(StdinAccess::Withheld);
-            if run.input.is_some() {
+            if let Some((bytes, digest)) = run.input {
                 host.printer.rewind();
                 host.printer.print_transcript(&run.prompt)?;
                 let path = host.read_input()?;
-                input = input.or_else(|| digest_at(&path).ok());
-                if input != run.input {
+                if !path.metadata().is_ok_and(|found| found.len() == bytes)
+                    || *input.get_or_insert_with(|| digest_at(&path).ok()) != Some(digest)
+                {
                     continue;
                 }
                 request.job.world.input = JobInput::Stdin(StdinAccess::Given);
@@ -129,7 +132,8 @@ impl EarlierRuns {
         let answers = host.reader.observations().0.iter();
         let answers = answers.map(|(question, answer)| (question.clone(), short_hash(answer)));
         let job = answer.result.proof.job();
-        let input = (!job.world.input().is_withheld()).then_some(job.input.blake3);
+        let input =
+            (!job.world.input().is_withheld()).then_some((job.input.bytes, job.input.blake3));
         let run = EarlierRun { module: job.module, answers: answers.collect(), input, prompt };
         self.runs.retain(|other| *other != run);
         self.runs.truncate(RUNS_MAX - 1);
@@ -142,7 +146,7 @@ impl EarlierRuns {
         let directory = private_file::directory_of(&self.path);
         DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
         if Digest::of(&bytes).as_bytes()[0].is_multiple_of(WRITES_PER_SWEEP) {
-            remove_oldest(directory)?;
+            remove_oldest(directory, ALL_BYTES_MAX)?;
         }
         let mut file = private_file::temporary_in(directory, "new-")?;
         file.write_all(&bytes)?;
@@ -162,7 +166,13 @@ fn digest_at(path: &Path) -> io::Result<Digest> {
     digest_of(&mut File::open(path)?)
 }
 
-fn remove_oldest(directory: &Path) -> io::Result<()> {
+/// Forgets all earlier runs. Returns the freed bytes.
+pub fn clean_reads(cache: &Path) -> io::Result<u64> {
+    Ok(if_exists(remove_oldest(&cache.join(READS), 0))?.unwrap_or(0))
+}
+
+/// Returns the freed bytes.
+fn remove_oldest(directory: &Path, bytes_max: u64) -> io::Result<u64> {
     let mut files = Vec::new();
     for entry in fs::read_dir(directory)?.flatten() {
         if let Ok(found) = entry.metadata() {
@@ -171,11 +181,12 @@ fn remove_oldest(directory: &Path) -> io::Result<()> {
     }
     files.sort();
     let mut bytes = 0;
+    let mut freed_bytes = 0;
     for (_, length, path) in files.into_iter().rev() {
         bytes += length;
-        if bytes > ALL_BYTES_MAX {
-            drop(fs::remove_file(path));
+        if bytes > bytes_max && fs::remove_file(path).is_ok() {
+            freed_bytes += length;
         }
     }
-    Ok(())
+    Ok(freed_bytes)
 }

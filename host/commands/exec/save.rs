@@ -1,4 +1,4 @@
-//! `--out`: saves the result of `node exec` with its proof.
+//! Saves what the check of a proof of `node exec` needs: in the node, and for `--out`.
 
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
@@ -18,10 +18,11 @@ use compute_files::privacy::private_outside;
 use compute_files::project::ReadSet;
 use compute_files::sensitive::SensitiveFiles;
 use compute_files::{NewFiles, Spool, TreeOrigin};
-use compute_layout::ResultLayout;
+use compute_layout::{ResultLayout, assets_of};
 use compute_remote::Session;
 use compute_runner::RunAnswer;
 use compute_runner::batch::AssetSource;
+use compute_sandbox::ROOT_TREE;
 use compute_verifier::pack::{PackContents, PackOptions};
 use compute_verifier::{Evidence, HeldFiles, JobParts, Signers};
 
@@ -36,6 +37,20 @@ pub struct SavedResult<'a> {
     pub host: &'a ProcessHost,
     pub answer: &'a RunAnswer,
     pub session: &'a Session,
+}
+
+/// Keeps the read set in the node, so that a stored proof can be verified without `--out`.
+pub fn keep_read_set(
+    host: &ProcessHost,
+    answer: &RunAnswer,
+    session: &Session,
+) -> anyhow::Result<()> {
+    let mut assets = assets_of(answer.result.proof.job());
+    if let Some((_, root)) = assets.find(|(name, _)| *name == ROOT_TREE) {
+        let read_set = serde_json::to_vec(&ReadSet::of(host.reader.observations()))?;
+        session.proof_parts().keep_read_set(root, &read_set);
+    }
+    Ok(())
 }
 
 impl SavedResult<'_> {
@@ -61,7 +76,7 @@ impl SavedResult<'_> {
     /// Saves what `verify` needs to make the root tree again.
     fn write_read_set(&self, out: &Path, is_private: bool) -> anyhow::Result<()> {
         let path = ResultLayout::of_input(out, self.args.program()).observed();
-        let read_set = ReadSet::of(&self.host.reader);
+        let read_set = ReadSet::of(self.host.reader.observations());
         let new_files = self.new_files().private_if(is_private || read_set.seed.is_some());
         match self.host.reader.needs_tree() {
             true => new_files.write(&path, &serde_json::to_vec(&read_set)?),
@@ -82,7 +97,8 @@ impl SavedResult<'_> {
     }
 
     fn write_pack(&self, pack: &Path) -> anyhow::Result<()> {
-        let (program, reader) = (self.args.program(), &self.host.reader);
+        let program = self.args.program();
+        let reader = &self.host.reader;
         let root = reader.root_tree()?.unwrap_or_default();
         if !self.args.disclosure.with_sensitive {
             let files = SensitiveFiles::of_tree(&root, &reader.origins())?;

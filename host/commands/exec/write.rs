@@ -92,7 +92,8 @@ impl<'a> CheckedChanges<'a> {
         records: &PlanRecords,
     ) -> anyhow::Result<Option<Self>> {
         let Some(top) = common_directory(changes) else { return Ok(None) };
-        let (target, view) = (records.target(top.to_owned()), ProjectView::new(run, top));
+        let target = records.target(top.to_owned());
+        let view = ProjectView::new(run, top);
         let mut plan = plan_of(changes, top)?;
         let sides = changes.iter().flat_map(|change| [&change.before, &change.after]).flatten();
         let contents = sides.map(content).collect();
@@ -231,7 +232,8 @@ fn objection(
     let needs_option = |path: &&Path| is_hidden(path) || path.ends_with(LOCAL_DATA);
     let hidden_top = paths().filter(needs_option).last()?;
     (!is_matched(hidden, below, is_directory)).then(|| {
-        let (discard, pattern) = (discard_option(below, hidden_top), anchored(hidden_top));
+        let discard = discard_option(below, hidden_top);
+        let pattern = anchored(hidden_top);
         format!(
             "it could run code outside the sandbox; {discard}, or if --diff shows no harm, add \
             `--write-hidden {pattern}`"

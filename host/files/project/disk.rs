@@ -63,8 +63,12 @@ impl EnteredDirectory {
 
 impl ProjectDisk {
     pub fn new(project: Project) -> Self {
-        let (left_out, nodes, open) = Default::default();
-        Self { project, left_out, nodes, open }
+        Self {
+            project,
+            left_out: LeftOut::default(),
+            nodes: NodeFiles::default(),
+            open: HashMap::new(),
+        }
     }
 
     pub fn entry(&mut self, path: &Path) -> io::Result<Option<ObservedEntry>> {

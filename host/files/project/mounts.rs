@@ -40,7 +40,8 @@ impl GuestDirectory {
         // In `HOST::ro`, the second part is the guest's path.
         let has_guest = |rest: &&[u8]| rest.windows(2).any(|pair| pair == b"::");
         let read_only = bytes.strip_suffix(b"::ro").filter(has_guest);
-        let (bytes, is_read_only) = (read_only.unwrap_or(bytes), read_only.is_some());
+        let bytes = read_only.unwrap_or(bytes);
+        let is_read_only = read_only.is_some();
         let (host, guest) = match bytes.windows(2).position(|pair| pair == b"::") {
             Some(at) => (&bytes[..at], &bytes[at + 2..]),
             None => (bytes, bytes),
@@ -119,7 +120,8 @@ pub fn in_order(
     let mut mounts: Vec<ProjectMount> = Vec::new();
     for directory in directories {
         let mount = ProjectMount::new(directory, filter)?;
-        let (host, guest) = (directory.host.display(), directory.guest.display());
+        let host = directory.host.display();
+        let guest = directory.guest.display();
         ensure!(
             mount.out.as_deref() != Some(Path::new("")),
             "--out is the guest's directory `{host}`; name a directory inside or outside of it"

@@ -93,7 +93,8 @@ impl ProjectWalk {
 
     fn list(&mut self, mount: &ProjectMount) -> anyhow::Result<Vec<WalkedEntry>> {
         let mut skips = |below: &Path, is_directory: bool| {
-            let (real, guest) = (mount.real.join(below), mount.directory.guest.join(below));
+            let real = mount.real.join(below);
+            let guest = mount.directory.guest.join(below);
             let is_omitted = mount.omits(below, is_directory, &self.patterns).is_some()
                 || below.file_name().is_some_and(is_git)
                 || is_system_file(&real);

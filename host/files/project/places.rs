@@ -24,7 +24,8 @@ impl Project {
     pub fn open(directories: &[GuestDirectory], filter: &TreeFilter) -> anyhow::Result<Self> {
         let all = mounts::in_order(directories, filter)?;
         let places = Vec::from_iter(all.iter().map(|it| it.directory.guest.clone()));
-        let (patterns, nodes) = (filter.patterns()?, NodeFiles::default());
+        let patterns = filter.patterns()?;
+        let nodes = NodeFiles::default();
         let mut project = Self { mounts: Vec::new(), links: Vec::new(), patterns };
         for mount in all {
             let context = || format!("cannot give `{}` to a guest", mount.directory.host.display());
@@ -42,7 +43,8 @@ impl Project {
     fn first_place(&self, new: &ProjectMount, places: &[PathBuf]) -> Option<PathBuf> {
         let around = self.mounts.iter().filter(|it| new.real.starts_with(&it.real));
         let outer = around.max_by_key(|it| it.real.iter().count())?;
-        let (top, below) = (&outer.directory.guest, new.real.strip_prefix(&outer.real).ok()?);
+        let top = &outer.directory.guest;
+        let below = new.real.strip_prefix(&outer.real).ok()?;
         let place = top.join(below);
         let takes_place = |it: &PathBuf| place.starts_with(it) && !top.starts_with(it);
         let is_there = outer.directory.is_read_only == new.directory.is_read_only

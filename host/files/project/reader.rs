@@ -12,8 +12,7 @@ use compute_base::node_files;
 use compute_base::private_file::read_up_to;
 use compute_base::random::random_bytes;
 use compute_base::storage::{digest_of, if_exists};
-use compute_base::text::shell_word;
-use compute_interface::exclude::{ExcludePatterns, UNREADABLE_REMEDY};
+use compute_interface::exclude::UNREADABLE_REMEDY;
 use compute_jobs::job::COPIED_BYTES_MAX;
 use compute_sandbox::process::{
     DirectoryAccess, OBSERVED_MAX, Observations, ObservedAttributes, ObservedEntry, Question,
@@ -24,26 +23,20 @@ use indicatif::HumanBytes;
 
 use super::disk::ProjectDisk;
 use super::places::Project;
-use crate::git::GitIgnores;
-use crate::inputs::is_hidden;
+use super::secrets::{SECRET_ATTRIBUTES, SecretGrants, is_of_secret};
+use crate::left_out::LeftOut;
 use crate::listing::{TreeOrigin, WalkedEntry, WalkedKind, time_of};
 
 /// Most bytes that a question adds to the archive, apart from its path and its answer.
 const RECORD_BYTES: u64 = 64;
 const FILE_RECORD_BYTES: u64 = 2_048;
 
-/// A secret has these, whatever its content. A tool could skip an empty file in silence.
-const SECRET_ATTRIBUTES: ObservedAttributes =
-    ObservedAttributes { bytes: 1, modified_s: 347_155_200 };
-
 /// Stands for the former content of a file that somebody has changed before it was read.
 const CHANGED_MEANWHILE: &[u8] = b"(this file has changed while the guest ran)\n";
 
 pub struct ProjectReader {
     disk: ProjectDisk,
-    /// The values of `--allow-secret`.
-    pub(super) granted: Vec<String>,
-    secrets: ExcludePatterns,
+    grants: SecretGrants,
     /// The key of the guest's random bytes. Without one, it gets a fresh one.
     pub seed: Option<Digest>,
     observations: Observations,
@@ -61,17 +54,16 @@ pub enum FormerEntry {
 }
 
 impl ProjectReader {
-    pub fn new(project: Project, granted: &[String]) -> anyhow::Result<Self> {
-        Ok(Self {
+    pub fn new(project: Project, grants: SecretGrants) -> Self {
+        Self {
             disk: ProjectDisk::new(project),
-            granted: granted.to_vec(),
-            secrets: ExcludePatterns::of_option("--allow-secret", granted)?,
+            grants,
             seed: None,
             observations: Observations::default(),
             entries: 0,
             bytes: 0,
             started: SystemTime::now(),
-        })
+        }
     }
 
     pub const fn project(&self) -> &Project {
@@ -89,7 +81,10 @@ impl ProjectReader {
 
     /// Forgets all answers, for another run.
     pub fn reset(&mut self) {
-        (self.observations, self.entries, self.bytes, self.disk.left_out) = Default::default();
+        self.observations = Observations::default();
+        self.entries = 0;
+        self.bytes = 0;
+        self.disk.left_out = LeftOut::default();
     }
 
     /// Tells of the entries that the guest has met, and lacks.
@@ -158,7 +153,7 @@ impl ProjectReader {
         if let Some(content) = self.observations.0.get(&Question::Content(path.to_owned())) {
             return Ok(attributes_of(content));
         }
-        if self.secret_pattern(path).is_some() {
+        if self.grants.withheld_pattern(self.project(), path).is_some() {
             return Ok(SECRET_ATTRIBUTES);
         }
         let mut file = self.disk.file(path.as_ref())?;
@@ -172,7 +167,7 @@ impl ProjectReader {
     }
 
     fn open(&mut self, path: &str) -> anyhow::Result<std::fs::File> {
-        if let Some(pattern) = self.secret_pattern(path) {
+        if let Some(pattern) = self.grants.withheld_pattern(self.project(), path) {
             bail!(
                 "it is a secret, because it is hidden and git ignores it; add `--allow-secret \
                 {pattern}` to give it to the guest, or `--exclude {pattern}` to hide it"
@@ -185,16 +180,6 @@ impl ProjectReader {
         let left = COPIED_BYTES_MAX.saturating_sub(self.bytes);
         ensure!(file.metadata()?.len() <= left, io::Error::from(io::ErrorKind::FileTooLarge));
         Ok(SharedBytes::of(read_up_to(file, left)?))
-    }
-
-    /// Returns the pattern for a secret that is not granted.
-    fn secret_pattern(&self, path: &str) -> Option<String> {
-        let (mount, below) = self.project().mount_of(path.as_ref())?;
-        let is_secret = is_hidden(below)
-            && !path.ends_with("ignore")
-            && GitIgnores::default().ignores_by_name(&mount.real, below.to_str()?);
-        let is_granted = || self.secrets.excludes(below, false);
-        (is_secret && !is_granted()).then(|| shell_word(Path::new("/").join(below)))
     }
 
     /// Names the path of a question in its error, with the remedy.
@@ -279,7 +264,7 @@ impl ProjectReader {
         for (question, answer) in &self.observations.0 {
             let (path, kind) = match question {
                 // The time of a file is a short hash of its content.
-                Question::Attributes(_) if **answer == *json_answer(&SECRET_ATTRIBUTES) => continue,
+                Question::Attributes(_) if is_of_secret(answer) => continue,
                 Question::Attributes(path) | Question::Content(path) => {
                     (path, WalkedKind::File { bytes: answer.len() as u64 })
                 }

@@ -5,7 +5,7 @@ use compute_sandbox::process::Question;
 use proptest::prelude::*;
 use rustix::fs::{CWD, FileType, Mode, mknodat};
 
-use super::{GuestDirectory, Project, ProjectReader};
+use super::{GuestDirectory, Project, ProjectReader, SecretGrants};
 use crate::TreeFilter;
 
 /// The name and the content of each file that no guest may learn of.
@@ -46,7 +46,7 @@ proptest! {
         let directories = [directory("p", "."), directory("sdk", "/d/sdk::ro")];
         let directories = directories.map(|it| GuestDirectory::parse(it).unwrap());
         let project = Project::open(&directories, &TreeFilter::new(vec!["gone".into()], None));
-        let mut reader = ProjectReader::new(project.unwrap(), &[]).unwrap();
+        let mut reader = ProjectReader::new(project.unwrap(), SecretGrants::of_option(&[]).unwrap());
         for question in &questions {
             if let Ok(answer) = reader.answer(question) {
                 prop_assert!(!String::from_utf8_lossy(&answer).contains(WITHHELD), "{question:?}");

@@ -6,8 +6,9 @@
 //! |---|---|---|
 //! | `jobs/TENANT/` | arguments, environments and scripts | after the last proof that names them |
 //! | `bought/` | the same, of jobs that a remote has run | the least recently used first |
+//! | `observed/` | read sets, under the digests of their root trees | the least recently used first |
 //! | `completions/TENANT/` | prompts and completions | the oldest first |
-//! | `TENANT/`, `texts/` | all of these, from earlier releases | never |
+//! | `TENANT/`, `texts/` | texts from earlier releases | never |
 //!
 //! `TENANT` is `owner` or `tokens/NAME`. Each folder has its own limit.
 
@@ -42,9 +43,11 @@ const JOB_TEXT_BYTES_MAX: u64 = (16 << 20) - 1;
 const TENANT_QUOTA: TextQuota = TextQuota { bytes_max: 1 << 30, spare_bytes: 32 << 20 };
 /// Bought proofs are files of the user, so nothing tells when the last one is removed.
 const BOUGHT_QUOTA: TextQuota = TextQuota { bytes_max: 2 << 30, spare_bytes: 1 << 30 };
+const OBSERVED_QUOTA: TextQuota = TextQuota { bytes_max: 512 << 20, spare_bytes: 128 << 20 };
 
 const JOBS: &str = "jobs";
 const BOUGHT: &str = "bought";
+const OBSERVED: &str = "observed";
 const COMPLETIONS: &str = "completions";
 /// The directories that have a folder for each tenant.
 const BY_TENANT: [&str; 3] = [JOBS, COMPLETIONS, ""];
@@ -114,6 +117,16 @@ impl ProofParts {
         for (digest, text) in texts_in(spec, job) {
             let _ = self.bought.keep(digest, text, || Ok(HashSet::new()));
         }
+    }
+
+    /// Keeps the questions from which the user's directories give the tree `root` again.
+    pub fn keep_read_set(&self, root: Digest, read_set: &[u8]) {
+        let texts = JobTexts::new(self.directory.join(OBSERVED), OBSERVED_QUOTA, None);
+        let _ = texts.keep(root, read_set, || Ok(HashSet::new()));
+    }
+
+    pub fn read_set_path(&self, root: &Digest) -> PathBuf {
+        self.directory.join(OBSERVED).join(root.to_string())
     }
 
     /// Keeps a prompt and its completion for the page of the proof.

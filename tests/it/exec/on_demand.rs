@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use fastrand::Rng;
 
 use super::{exec, files_in, packs_in, tool};
-use crate::support::{TestNode, Workplace, root, size};
+use crate::support::{Ran, TestNode, Workplace, root, size};
 
 fn random_path(random: &mut Rng) -> String {
     let depth = random.choice([1, 1, 2, 2, 3]).unwrap();
@@ -119,6 +119,8 @@ fn only_an_observed_change_runs_the_guest_again() {
         assert_eq!(code, if is_observed { 124 } else { 0 }, "{name}");
         assert_eq!(exec(&here, "--dir p::.", steps).code, 0);
     }
+    here.run("cache clean").output();
+    assert_eq!(here.path("node-data/cache/reads").read_dir().unwrap().count(), 0);
 }
 
 #[test]
@@ -150,7 +152,41 @@ fn a_saved_seed_is_private_and_in_no_proof() {
     assert_eq!(saved.metadata().unwrap().permissions().mode() & 0o077, 0);
     assert_eq!(here.run("verify tool.wat saved/tool.wat.proof").stdout, "agree\n");
     fs::remove_file(saved).unwrap();
-    assert_eq!(here.run("verify tool.wat saved/tool.wat.proof").code, 2);
+    assert_eq!(here.run("--data-dir other verify tool.wat saved/tool.wat.proof").code, 2);
+}
+
+#[test]
+fn each_copy_of_a_proof_is_checked_against_the_directories() {
+    let here = Workplace::new();
+    for (name, text) in [("p/a", "a"), ("p/.env", "1"), ("p/.key", "2"), ("p/.gitignore", ".*")] {
+        here.file(name, text);
+    }
+    here.file("tool.wat", tool("cat a; time .env; cat .key; random"));
+    here.run("exec --dir p::. --allow-secret .key --out saved tool.wat").output();
+    fs::copy(here.path("saved/tool.wat.proof"), here.path("alone.proof")).unwrap();
+    let line = "proof pack alone.proof --output saved/tool.wat.output --module tool.wat --dir p::. \
+        --with-sensitive --out all.zip";
+    let packed = Ran::of(here.command_after("umask 022", line.split(' ')));
+    assert_eq!(packed.code, 0, "{packed:?}");
+    assert_eq!(here.path("all.zip").metadata().unwrap().permissions().mode() & 0o077, 0);
+    let copies = [
+        "verify alone.proof",
+        "--data-dir other verify saved/tool.wat.proof",
+        "--data-dir other verify all.zip",
+    ];
+    let assert_verdicts = |expected: &str| {
+        for copy in copies {
+            let ran = here.run(&format!("{copy} --module tool.wat --dir p::."));
+            assert!(ran.stdout.starts_with(expected), "{copy}: {ran:?}");
+        }
+    };
+    here.file("p/unread", "");
+    here.file("p/.env", "withheld");
+    assert_verdicts("agree");
+    here.file("p/a", "edited");
+    assert_verdicts("not comparable");
+    fs::remove_file(here.path("p/a")).unwrap();
+    assert_verdicts("not comparable");
 }
 
 /// A change of this job or of its result is another world.
