@@ -12,6 +12,13 @@ mod interrupts;
 mod write;
 mod save;
 
+use std::fs::Permissions;
+use std::io;
+use std::os::unix::fs::PermissionsExt as _;
+
+use anyhow::Context as _;
+use tempfile::TempDir;
+
 use self::changes::{ChangesArchive, GuestChange, first_entries, is_matched};
 use self::host::ProcessHost;
 use self::job::ProcessJob;
@@ -25,6 +32,7 @@ use self::write::CheckedChanges;
 use crate::{ExitStatus, print_error};
 use compute_files::output_directory::make_output_directory;
 use compute_files::project::ProjectReader;
+use compute_files::temporary_directory;
 use compute_interface::terminal::is_broken_pipe;
 use compute_remote::{Session, run_process, with_silent_client};
 use compute_runner::batch::Failure;
@@ -57,20 +65,22 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let records = PlanRecords::in_state(&session.state, |note| print_error("note", &note));
     records.recover()?;
     args.out.as_deref().map(make_output_directory).transpose()?;
-    let (mut job, reader) = ProcessJob::new(args, session)?;
+    let directory = private_directory().context("cannot create a directory; set TMPDIR")?;
+    interrupts::watch(directory.path().to_owned())?;
+    let (mut job, reader) = ProcessJob::new(args, session, directory.path())?;
     let slot = PreviewSlot::of(args, &job, reader.project(), &session.state)?;
     let preview = match &slot {
         Some(slot) if args.write => slot.last()?,
         _ => None,
     };
     let input_bytes_max = session.node.config()?.slice_bytes_max;
-    let mut host = ProcessHost::new(reader, StreamPrinter::new(args.diff), input_bytes_max);
+    let printer = StreamPrinter::new(args.diff);
+    let mut host = ProcessHost::new(reader, printer, input_bytes_max, directory.path());
     let earlier = EarlierRuns::of(&job, &host, &session.state)?;
     if let Some(preview) = &preview {
         preview.pin(&mut job.request.job);
         host.reader.seed = preview.seed;
     }
-    interrupts::watch()?;
     let Some((mut host, answer)) = run_guest(&job, host, earlier, args, session)? else {
         return Ok(ExitStatus::Interrupted as u8);
     };
@@ -131,6 +141,13 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     }
     result.note_scratch(args);
     Ok(code)
+}
+
+/// Creates the directory of the command's temporary files.
+fn private_directory() -> io::Result<TempDir> {
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("node-exec-").permissions(Permissions::from_mode(0o700));
+    builder.tempdir_in(temporary_directory())
 }
 
 /// Returns whether a run without `--write` tells what that option would do.

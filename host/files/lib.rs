@@ -43,6 +43,6 @@ pub use self::origins::{ResultClaim, ResultOrigin};
 pub use self::output_directory::TEMPORARY;
 pub use self::progress::{BatchProgress, WorkBar};
 pub use self::real_paths::RealPaths;
-pub use self::spool::Spool;
+pub use self::spool::{Spool, temporary_directory};
 pub use self::summary::{FileEnd, FilesSummary};
 pub use self::tree_filter::TreeFilter;

@@ -17,9 +17,15 @@ use tempfile::NamedTempFile;
 pub struct Spool {
     copies: Vec<NamedTempFile>,
     has_stdin: bool,
+    /// `None` for the system's temporary directory.
+    directory: Option<PathBuf>,
 }
 
 impl Spool {
+    pub fn in_directory(directory: &Path) -> Self {
+        Self { directory: Some(directory.to_owned()), ..Self::default() }
+    }
+
     /// Creates an empty slice, for a guest that does not read it.
     pub fn empty(&mut self) -> anyhow::Result<PathBuf> {
         self.keep(&[])
@@ -32,7 +38,7 @@ impl Spool {
 
     /// Does the same for a caller that names the bytes in its error.
     pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<PathBuf> {
-        let copy = copied(&mut bytes, u64::MAX)?;
+        let copy = self.copied(&mut bytes, u64::MAX)?;
         let path = copy.path().to_owned();
         self.copies.push(copy);
         Ok(path)
@@ -61,9 +67,9 @@ impl Spool {
                 bail!("standard input, `-`, is one slice, and is named twice");
             }
             let allowed = NodeFiles::default().check(io::stdin());
-            allowed.and_then(|()| copied(&mut io::stdin().lock(), bytes_max))
+            allowed.and_then(|()| self.copied(&mut io::stdin().lock(), bytes_max))
         } else if is_shells_pipe(file) {
-            File::open(file).and_then(|mut pipe| copied(&mut pipe, bytes_max))
+            File::open(file).and_then(|mut pipe| self.copied(&mut pipe, bytes_max))
         } else {
             return Ok(None);
         };
@@ -72,6 +78,24 @@ impl Spool {
         self.copies.push(copy);
         Ok(Some(path))
     }
+
+    fn copied(&self, from: &mut impl Read, bytes_max: u64) -> io::Result<NamedTempFile> {
+        let directory = self.directory.clone().unwrap_or_else(temporary_directory);
+        // A pack has the name, which must not be a hidden one.
+        let mut copy = NamedTempFile::with_prefix_in("piped-", directory)?;
+        let bytes = io::copy(&mut from.take(bytes_max.saturating_add(1)), &mut copy)?;
+        if bytes > bytes_max {
+            return Err(io::Error::other(format!(
+                "it has more than the {bytes_max} bytes that `compute.slice_bytes_max` allows"
+            )));
+        }
+        Ok(copy)
+    }
+}
+
+/// Returns an absolute path, because the running node has another working directory.
+pub fn temporary_directory() -> PathBuf {
+    Some(std::env::temp_dir()).filter(|it| it.is_absolute()).unwrap_or_else(|| "/tmp".into())
 }
 
 /// Returns the path of standard input if that is a whole file with a name, and moves to its end.
@@ -97,20 +121,6 @@ fn is_shells_pipe(file: &Path) -> bool {
         && file.canonicalize().is_err()
 }
 
-fn copied(from: &mut impl Read, bytes_max: u64) -> io::Result<NamedTempFile> {
-    let directory = Some(std::env::temp_dir()).filter(|directory| directory.is_absolute());
-    let directory = directory.as_deref().unwrap_or(Path::new("/tmp"));
-    // A pack has the name, which must not be a hidden one.
-    let mut copy = NamedTempFile::with_prefix_in("piped-", directory)?;
-    let bytes = io::copy(&mut from.take(bytes_max.saturating_add(1)), &mut copy)?;
-    if bytes > bytes_max {
-        return Err(io::Error::other(format!(
-            "it has more than the {bytes_max} bytes that `compute.slice_bytes_max` allows"
-        )));
-    }
-    Ok(copy)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -119,7 +129,7 @@ mod tests {
     fn a_pipe_is_copied_up_to_the_slice_limit() {
         for (bytes, bytes_max) in [(0, 0), (1, 1), (70_000, 70_000)] {
             let content = vec![7; bytes];
-            let copy = copied(&mut content.as_slice(), bytes_max).unwrap();
+            let copy = Spool::default().copied(&mut content.as_slice(), bytes_max).unwrap();
             assert!(std::fs::read(copy.path()).unwrap() == content);
             let error =
                 copied(&mut [content.as_slice(), &[7]].concat().as_slice(), bytes_max).unwrap_err();

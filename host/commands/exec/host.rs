@@ -3,11 +3,10 @@
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::UnixListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use anyhow::Context as _;
-use tempfile::TempDir;
 
 use super::streams::StreamPrinter;
 use crate::print_error;
@@ -29,6 +28,8 @@ pub struct ProcessHost {
     /// The file with standard input, once that is read.
     pub input: Option<PathBuf>,
     input_bytes_max: u64,
+    /// The private directory of the command, which gets the socket.
+    directory: PathBuf,
 }
 
 /// The facts about a run that decide whether it can be replayed.
@@ -40,8 +41,14 @@ pub struct RunHistory {
 }
 
 impl ProcessHost {
-    pub fn new(reader: ProjectReader, printer: StreamPrinter, input_bytes_max: u64) -> Self {
-        Self { reader, printer, spool: Spool::default(), input: None, input_bytes_max }
+    pub fn new(
+        reader: ProjectReader,
+        printer: StreamPrinter,
+        input_bytes_max: u64,
+        directory: &Path,
+    ) -> Self {
+        let spool = Spool::in_directory(directory);
+        Self { reader, printer, spool, input: None, input_bytes_max, directory: directory.into() }
     }
 
     /// Reads standard input to its end, unless that is done. Returns a file with its bytes.
@@ -62,18 +69,16 @@ impl ProcessHost {
         client: &BatchClient,
         mut request: BatchRequest,
     ) -> anyhow::Result<(Self, RunAnswer, RunHistory)> {
-        let directory = private_directory().context("cannot create a directory; set TMPDIR")?;
-        let listener = CommandLink::listen(directory.path());
+        let listener = CommandLink::listen(&self.directory);
         let listener = listener.context("cannot create a socket; set TMPDIR")?;
-        request.options.link = Some(Binary::of_path(directory.path().to_owned()));
+        request.options.link = Some(Binary::of_path(self.directory.clone()));
         self.reader.reset();
         self.printer.rewind();
         // No owner: the channel has one message.
         let (ended, end) = mpsc::channel();
-        let path = directory.path().to_owned();
         let answer_all = move || {
             let mut link = None;
-            let served = self.serve(&listener, path, &mut link);
+            let served = self.serve(&listener, &mut link);
             let (root, served) = match served {
                 Ok((root, history)) => (Some(root), Ok((self, history))),
                 Err(error) => (None, Err(error)),
@@ -98,12 +103,9 @@ impl ProcessHost {
     fn serve(
         &mut self,
         listener: &UnixListener,
-        directory: PathBuf,
         link: &mut Option<CommandLink>,
     ) -> anyhow::Result<(Vec<u8>, RunHistory)> {
         let link = link.insert(CommandLink::new(listener.accept()?.0)?);
-        // A kill would leave it behind.
-        drop(std::fs::remove_dir_all(directory));
         let mut prompt = Some(Vec::new());
         let mut has_read_input = false;
         loop {
@@ -135,10 +137,3 @@ impl ProcessHost {
 #[derive(Debug, thiserror::Error)]
 #[error("the connection to the node has ended: {0}")]
 struct LostLink(io::Error);
-
-/// The running node has another working directory.
-fn private_directory() -> io::Result<TempDir> {
-    let mut builder = tempfile::Builder::new();
-    builder.prefix("node-exec-").permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
-    builder.tempdir_in(std::path::absolute(std::env::temp_dir())?)
-}

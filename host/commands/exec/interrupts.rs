@@ -1,6 +1,7 @@
 //! Ctrl-C and SIGTERM end `node exec` at once, except while it has something to finish.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::{Mutex, MutexGuard};
@@ -12,10 +13,12 @@ static IS_RAISED: AtomicBool = AtomicBool::new(false);
 static DELAY: Mutex<()> = Mutex::new(());
 
 /// Call this before any other code handles the signals, because they are lost when that code ends.
-pub fn watch() -> io::Result<()> {
-    on_interrupt(|| {
+/// The exit removes the `temporary` directory.
+pub fn watch(temporary: PathBuf) -> io::Result<()> {
+    on_interrupt(move || {
         IS_RAISED.store(true, Ordering::SeqCst);
         let _delay = DELAY.lock();
+        drop(std::fs::remove_dir_all(temporary));
         std::process::exit(ExitStatus::Interrupted as i32)
     })
 }

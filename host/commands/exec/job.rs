@@ -1,6 +1,7 @@
 //! `ProcessJob`: the job of `node exec`, from its program, its arguments and its directories.
 
 use std::ffi::OsString;
+use std::path::Path;
 
 use super::options::ExecArgs;
 use crate::guest;
@@ -24,7 +25,11 @@ pub struct ProcessJob {
 
 impl ProcessJob {
     /// Returns the job, and the reader of its files.
-    pub fn new(args: &ExecArgs, session: &Session) -> anyhow::Result<(Self, ProjectReader)> {
+    pub fn new(
+        args: &ExecArgs,
+        session: &Session,
+        directory: &Path,
+    ) -> anyhow::Result<(Self, ProjectReader)> {
         let path = args.program();
         let filter = TreeFilter::new(args.exclude.clone(), args.out.clone());
         let project = Project::open(&args.directories, &filter)?;
@@ -48,7 +53,7 @@ impl ProcessJob {
         job.world.time_unix_ms = pins.time_unix_ms.unwrap_or_else(system_clock);
         job.unpinned.time = pins.time_unix_ms.is_none();
 
-        let mut spool = Spool::default();
+        let mut spool = Spool::in_directory(directory);
         let file = BatchFile::new(path.to_owned(), Some(spool.empty()?));
         let mut request = BatchRequest::new(job, vec![file]);
         // The store may have evicted the log, and with it a reason to refuse the changes.

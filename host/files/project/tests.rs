@@ -11,7 +11,8 @@ use crate::TreeFilter;
 /// The name and the content of each file that no guest may learn of.
 const WITHHELD: &str = "withheld";
 
-const NAMES: &str = "(d|f|up|out|pipe|\\.git|\\.env|gone|node|state|sdk|withheld|\\.\\.|\\.|)";
+const NAMES: &str =
+    "(d|f|up|out|pipe|\\.git|\\.env|gone|node|state|sdk|withheld|\\.\\.|\\.|\\.ENV|f\\x00|f{300}|)";
 
 fn hostile_question() -> impl Strategy<Value = Question> {
     let kinds = [Question::Entry, Question::Listing, Question::Attributes, Question::Content];

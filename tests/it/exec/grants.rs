@@ -1,9 +1,10 @@
 //! Secrets, read-only directories, and the changes that are dropped or only checked.
 
 use std::fs;
+use std::process::Command;
 
-use super::{exec, files_in};
-use crate::support::Workplace;
+use super::{exec, files_in, tool};
+use crate::support::{Ran, Workplace, precompiled_node, require};
 
 fn project() -> Workplace {
     let here = Workplace::new();
@@ -158,4 +159,22 @@ fn a_directory_refuses_the_calls_for_files() {
         here.file("guest.wat", guest);
         assert_eq!(here.run("exec --dir p::. guest.wat").code, code, "{call}");
     }
+}
+
+#[test]
+fn another_spelling_opens_no_secret_where_case_is_ignored() {
+    if !["mount", "loop-devices", "fuse", "mkfs.exfat", "mount.exfat-fuse"].into_iter().all(require)
+    {
+        return;
+    }
+    let here = project();
+    here.sparse("image", 16 << 20);
+    here.file("tool.wat", tool("cat .ENV; cat .GIT/config; cat D/.ENV; cat a"));
+    let script = "set -e; mkdir card; mkfs.exfat image >/dev/null
+        loop=$(losetup --find --show image); trap 'umount card; losetup --detach $loop' EXIT
+        mount.exfat-fuse $loop card >/dev/null; cp -r p/. card; test -e card/.ENV
+        $NODE exec --dir card::. tool.wat";
+    let mut shell = Command::new("sh");
+    shell.args(["-c", script]).current_dir(here.path("")).env("NODE", precompiled_node());
+    assert_eq!(Ran::of(shell).output(), "<a>");
 }

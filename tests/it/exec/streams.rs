@@ -13,6 +13,8 @@ use crate::support::{Ran, TestNode, Workplace, noise, precompiled_node};
 fn start(here: &Workplace, options: &str, steps: &str) -> Child {
     here.file("tool.wat", tool(steps));
     let mut command = here.command(format!("exec {options} tool.wat").split_whitespace());
+    std::fs::create_dir_all(here.path("temporary")).unwrap();
+    command.env("TMPDIR", here.path("temporary"));
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
@@ -155,5 +157,16 @@ fn a_closed_pipe_and_a_signal_end_a_guest_that_runs() {
         expect_output(&mut child, "begun");
         kill_process(Pid::from_child(&child), Signal::INT).unwrap();
         Ran::from(child.wait_with_output().unwrap()).is(130, "", "");
+        assert_eq!(here.path("temporary").read_dir().unwrap().count(), 0);
+    }
+}
+
+#[test]
+fn only_a_guest_that_reads_a_terminal_gets_a_note() {
+    let here = Workplace::new();
+    for (steps, has_note) in [("out said", false), ("copy", true)] {
+        here.file("tool.wat", tool(steps));
+        let ran = here.on_terminal("exec tool.wat");
+        assert_eq!((ran.code, ran.stdout.contains("then Ctrl-D")), (0, has_note), "{ran:?}");
     }
 }
