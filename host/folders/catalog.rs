@@ -27,7 +27,9 @@ use crate::digest::Digest;
 use crate::file_tree::walk;
 use crate::manifest::{ContentExtent, EntryChange, FolderItem, FolderSum, encoded};
 use crate::stamp::WriteStamp;
-use crate::storage::{Database, DatabaseFiles, FormerLayout, StorageError, WriteBatch, warn};
+use crate::storage::{
+    Database, DatabaseFiles, FormerLayout, RecordCheck, StorageError, WriteBatch, warn,
+};
 use compute_base::{file_lock, private_file};
 
 const HEAD: &[u8] = b"h";
@@ -93,7 +95,7 @@ impl FolderCatalog {
             .transpose()
             .map_err(StorageError::at(path))?;
         let lock = file_lock::hold(&path.with_extension("lock")).map_err(StorageError::at(path))?;
-        let open = || Database::open(path, FormerLayout::default());
+        let open = || Database::open_with(path, FormerLayout::default(), RecordCheck::OnUse);
         let database = match open().and_then(|it| Ok(it.loss()?.is_none().then_some(it))) {
             Ok(Some(database)) => database,
             Ok(None) | Err(StorageError::Failed { .. }) => {
