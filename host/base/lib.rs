@@ -23,6 +23,7 @@ pub mod semaphore;
 pub mod process;
 pub mod pause;
 pub mod walk;
+pub mod stamp;
 pub mod private_file;
 pub mod file_lock;
 pub mod node_files;

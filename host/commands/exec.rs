@@ -1,6 +1,8 @@
 //! `node exec`: runs a program as a process, on a private view of its directories.
 
 mod options;
+mod reads_cache;
+mod program;
 mod job;
 mod changes;
 mod diff;
@@ -24,8 +26,9 @@ use self::host::ProcessHost;
 use self::job::ProcessJob;
 pub use self::options::{EXEC_EXAMPLES, ExecArgs};
 use self::preview::{FinishedExec, PreviewSlot};
+use self::program::ProcessProgram;
+pub use self::reads_cache::ReadsCache;
 use self::replay::EarlierRuns;
-pub use self::replay::clean_reads;
 use self::save::SavedResult;
 use self::streams::StreamPrinter;
 use self::write::CheckedChanges;
@@ -67,7 +70,8 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     args.out.as_deref().map(make_output_directory).transpose()?;
     let directory = private_directory().context("cannot create a directory; set TMPDIR")?;
     interrupts::watch(directory.path().to_owned())?;
-    let (mut job, reader) = ProcessJob::new(args, session, directory.path())?;
+    let cache = ReadsCache::in_cache(&session.data_dir().join("cache"));
+    let (mut job, program, reader) = ProcessJob::new(args, session, &cache, directory.path())?;
     let slot = PreviewSlot::of(args, &job, reader.project(), &session.state)?;
     let preview = match &slot {
         Some(slot) if args.write => slot.last()?,
@@ -76,12 +80,12 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
     let input_bytes_max = session.node.config()?.slice_bytes_max;
     let printer = StreamPrinter::new(args.diff);
     let mut host = ProcessHost::new(reader, printer, input_bytes_max, directory.path());
-    let earlier = EarlierRuns::of(&job, &host, &session.state)?;
+    let earlier = EarlierRuns::of(&job, &host, &cache)?;
     if let Some(preview) = &preview {
         preview.pin(&mut job.request.job);
         host.reader.seed = preview.seed;
     }
-    let Some((mut host, answer)) = run_guest(&job, host, earlier, args, session)? else {
+    let Some((mut host, answer)) = run_guest(&job, program, host, earlier, args, session)? else {
         return Ok(ExitStatus::Interrupted as u8);
     };
     save::keep_read_set(&host, &answer, session)?;
@@ -159,6 +163,7 @@ fn shows_changes(args: &ExecArgs, run: &FinishedExec<'_>) -> bool {
 /// Replays the guest, or else runs it. Returns `None` after an interrupt.
 fn run_guest(
     job: &ProcessJob,
+    program: ProcessProgram,
     mut host: ProcessHost,
     earlier: EarlierRuns,
     args: &ExecArgs,
@@ -176,7 +181,9 @@ fn run_guest(
         {
             return Ok((host, answer));
         }
-        let (host, answer, history) = host.run(&client, job.request.clone()).await?;
+        let mut request = job.request.clone();
+        request.job.guest = program.read()?;
+        let (host, answer, history) = host.run(&client, request).await?;
         earlier.add(&host, &answer, history);
         Ok((host, answer))
     })

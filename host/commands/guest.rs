@@ -44,10 +44,18 @@ impl From<NamedModule> for GuestSource {
 
 /// Finds `module`. A module that the owner has named takes precedence over a file of that name.
 pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModule> {
+    Ok(match find_unless_file(module, stored)? {
+        Some(digest) => NamedModule::Stored(digest),
+        None => NamedModule::File(read(module.as_ref())?),
+    })
+}
+
+/// Does the same, and returns `None` instead of reading a file.
+pub fn find_unless_file(module: &OsStr, stored: &StoredModules) -> anyhow::Result<Option<Digest>> {
     let (key, file) =
         (module.to_str().and_then(|text| text.parse::<ModuleKey>().ok()), Path::new(module));
     match key.map(|key| find_stored(&key, stored)) {
-        Some(Ok(digest)) => Ok(NamedModule::Stored(digest)),
+        Some(Ok(digest)) => Ok(Some(digest)),
         Some(Err(StoredError::NotFound(key))) if !file.exists() || file.is_dir() => {
             let remedy = match KnownProgram::named(&key.to_string()) {
                 Some(known) => format!("`node module get {}` fetches it", known.name),
@@ -59,7 +67,7 @@ pub fn find(module: &OsStr, stored: &StoredModules) -> anyhow::Result<NamedModul
             };
             bail!("there is neither a stored module nor a file `{key}`; {remedy}")
         }
-        Some(Err(StoredError::NotFound(_))) | None => Ok(NamedModule::File(read(file)?)),
+        Some(Err(StoredError::NotFound(_))) | None => Ok(None),
         Some(Err(error)) => Err(error.into()),
     }
 }

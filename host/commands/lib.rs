@@ -46,7 +46,7 @@ pub use compute_verifier::{SEARCH_COMMAND, nodejs, serve_search};
 
 use self::compare::CompareArgs;
 use self::deferred::Deferred;
-pub use self::exec::{EXEC_ERROR, EXEC_EXAMPLES, ExecArgs, clean_reads, exec};
+pub use self::exec::{EXEC_ERROR, EXEC_EXAMPLES, ExecArgs, ReadsCache, exec};
 use self::mcp::{MCP_EXAMPLES, McpArgs};
 use self::module::{MODULE_EXAMPLES, ModuleCommand};
 use self::place::Placed;

@@ -11,7 +11,6 @@ pub mod file_tree;
 pub mod staging;
 pub mod attributes;
 pub mod rules;
-pub mod stamp;
 mod error;
 pub mod databases;
 mod span;
@@ -38,7 +37,7 @@ mod merge;
 mod late;
 mod restore;
 
-use compute_base::{self as base, digest, storage};
+use compute_base::{self as base, digest, stamp, storage};
 
 pub use self::catalog::FolderCatalog;
 pub use self::connections::check_closed;

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use compute_base::digest::Digest;
 use compute_base::walk::entries_below;
-use compute_commands::clean_reads;
+use compute_commands::ReadsCache;
 use compute_commands::guest::not_found;
 use compute_interface::figures;
 use compute_jobs::job::{USER_NAMES, Workload};
@@ -92,7 +92,8 @@ pub fn main(args: CacheArgs, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
         }
         CacheCommand::Clean { modules } if modules.is_empty() => {
             let code = contents.prune(0);
-            code.and_then(|code| Ok(and_outputs(code, outputs.clean()? + clean_reads(&cache)?)))
+            let reads = ReadsCache::in_cache(&cache);
+            code.and_then(|code| Ok(and_outputs(code, outputs.clean()? + reads.clean()?)))
         }
         CacheCommand::Clean { modules } => {
             let digests = modules.iter().map(|key| find(key, &stored));

@@ -4,18 +4,20 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use super::options::ExecArgs;
-use crate::guest;
+use super::program::ProcessProgram;
+use super::reads_cache::ReadsCache;
 use crate::step::JobStep;
 use compute_base::time::system_clock;
 use compute_files::job_inputs::JobInputArgs;
 use compute_files::project::{Project, ProjectReader, SecretGrants};
 use compute_files::{Spool, TreeFilter};
 use compute_remote::Session;
-use compute_runner::batch::{BatchFile, BatchRequest};
+use compute_runner::batch::{BatchFile, BatchRequest, GuestSource};
 use compute_sandbox::{JobInput, OutputSource, StdinAccess, WorldVersion};
 
 pub struct ProcessJob {
-    /// The request, which has neither a root tree nor standard input yet.
+    /// The request, which has neither a root tree nor standard input yet, and only the digest of
+    /// its program.
     pub request: BatchRequest,
     /// The program or its interpreter, as a value of `--module`.
     pub module: OsString,
@@ -24,12 +26,13 @@ pub struct ProcessJob {
 }
 
 impl ProcessJob {
-    /// Returns the job, and the reader of its files.
+    /// Returns the job, its program, and the reader of its files.
     pub fn new(
         args: &ExecArgs,
         session: &Session,
+        cache: &ReadsCache,
         directory: &Path,
-    ) -> anyhow::Result<(Self, ProjectReader)> {
+    ) -> anyhow::Result<(Self, ProcessProgram, ProjectReader)> {
         let path = args.program();
         let filter = TreeFilter::new(args.exclude.clone(), args.out.clone());
         let project = Project::open(&args.directories, &filter)?;
@@ -41,7 +44,8 @@ impl ProcessJob {
         inputs.limits = args.limits;
         let step = JobStep::of_process(path, reader.guest_path_of(path), inputs, session);
         let module = step.module.clone().unwrap_or_default();
-        let guest = guest::find(&module, &session.node.modules()?)?.into();
+        let program = ProcessProgram::find(&module, &session.node.modules()?, cache)?;
+        let guest = GuestSource::Stored(program.digest);
         let mut job = step.job(guest, &path.to_string_lossy(), session)?;
         job.world.version = WorldVersion::V5;
         job.world.environment = args.environment();
@@ -58,6 +62,6 @@ impl ProcessJob {
         let mut request = BatchRequest::new(job, vec![file]);
         // The store may have evicted the log, and with it a reason to refuse the changes.
         request.wanted.has_whole_log = args.write;
-        Ok((Self { request, module, _spool: spool }, reader))
+        Ok((Self { request, module, _spool: spool }, program, reader))
     }
 }

@@ -1,13 +1,12 @@
 //! Finds the job of an earlier run, which depends on what its guest has observed.
 //!
-//! A file in `cache/reads` has the questions of the last runs of one command. If the directories
+//! A record in `cache/reads` has the questions of the last runs of one command. If the directories
 //! give the same answers, these make the root tree of a job whose result the node may know. The
-//! file is only a hint: a guest that asks for more than such a tree has ends at once.
+//! record is only a hint: a guest that asks for more than such a tree has ends at once.
 
-use std::fs::{self, DirBuilder, File};
-use std::io::{self, Write as _};
-use std::os::unix::fs::DirBuilderExt as _;
-use std::path::{Path, PathBuf};
+use std::fs::File;
+use std::io;
+use std::path::Path;
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
@@ -16,26 +15,17 @@ use super::changes::ChangesArchive;
 use super::host::{ProcessHost, RunHistory};
 use super::job::ProcessJob;
 use super::preview::short_hash;
+use super::reads_cache::ReadsCache;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
-use compute_base::private_file;
-use compute_base::storage::{digest_of, if_exists};
+use compute_base::storage::digest_of;
 use compute_runner::RunAnswer;
 use compute_runner::batch::{AssetSource, BatchAsset, BatchRequest, GuestSource};
 use compute_sandbox::process::Question;
 use compute_sandbox::{JobInput, Outcome, ROOT_TREE, StdinAccess};
 
-const READS: &str = "reads";
-
 /// Runs of one command that are kept, such as those on several branches.
 const RUNS_MAX: usize = 4;
-
-/// Limits on the file of one command, and on all files.
-const FILE_BYTES_MAX: u64 = 64 << 20;
-const ALL_BYTES_MAX: u64 = 256 << 20;
-
-/// One of so many writes removes the oldest files.
-const WRITES_PER_SWEEP: u8 = 32;
 
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
 struct EarlierRun {
@@ -50,23 +40,20 @@ struct EarlierRun {
 }
 
 pub struct EarlierRuns {
-    path: PathBuf,
+    cache: ReadsCache,
+    key: Digest,
     /// The newest first.
     runs: Vec<EarlierRun>,
     is_time_unpinned: bool,
 }
 
 impl EarlierRuns {
-    pub fn of(job: &ProcessJob, host: &ProcessHost, state: &Path) -> anyhow::Result<Self> {
+    pub fn of(job: &ProcessJob, host: &ProcessHost, cache: &ReadsCache) -> anyhow::Result<Self> {
         let mut job = job.request.job.clone();
         let unpinned = job.unpinned;
         unpinned.replace(&mut job.world, 0, 0);
         job.limits.timeout_ms = None;
         // Files count by their digests.
-        let guest = match std::mem::replace(&mut job.guest, GuestSource::FromFileName) {
-            GuestSource::Module(module) => GuestSource::Stored(Digest::of(&module.0)),
-            named => named,
-        };
         for asset in &mut job.assets {
             if let AssetSource::File(path) = &asset.source {
                 // The run reports a file that it cannot read.
@@ -76,11 +63,9 @@ impl EarlierRuns {
         }
         let mounts = host.reader.project().mounts.iter();
         let places = Vec::from_iter(mounts.map(|it| Binary::of_path(it.directory.guest.clone())));
-        let key = Digest::of(&serde_json::to_vec(&(guest, job, places))?);
-        let path = state.with_file_name("cache").join(READS).join(key.to_string());
-        let stored = private_file::read(&path, FILE_BYTES_MAX).ok();
-        let runs = stored.and_then(|bytes| postcard::from_bytes(&bytes).ok()).unwrap_or_default();
-        Ok(Self { path, runs, is_time_unpinned: unpinned.time })
+        let key = Digest::of(&serde_json::to_vec(&(job, places))?);
+        let runs = cache.get(&key).unwrap_or_default();
+        Ok(Self { cache: cache.clone(), key, runs, is_time_unpinned: unpinned.time })
     }
 
     /// Returns the request of a run whose guest would observe the same now.
@@ -138,19 +123,7 @@ impl EarlierRuns {
         self.runs.retain(|other| *other != run);
         self.runs.truncate(RUNS_MAX - 1);
         self.runs.insert(0, run);
-        drop(self.store());
-    }
-
-    fn store(&self) -> anyhow::Result<()> {
-        let bytes = postcard::to_vec(&self.runs)?;
-        let directory = private_file::directory_of(&self.path);
-        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
-        if Digest::of(&bytes).as_bytes()[0].is_multiple_of(WRITES_PER_SWEEP) {
-            remove_oldest(directory, ALL_BYTES_MAX)?;
-        }
-        let mut file = private_file::temporary_in(directory, "new-")?;
-        file.write_all(&bytes)?;
-        Ok(file.persist(&self.path).map(drop)?)
+        drop(self.cache.put(&self.key, &self.runs));
     }
 }
 
@@ -164,29 +137,4 @@ pub fn is_whole(answer: &RunAnswer) -> bool {
 
 fn digest_at(path: &Path) -> io::Result<Digest> {
     digest_of(&mut File::open(path)?)
-}
-
-/// Forgets all earlier runs. Returns the freed bytes.
-pub fn clean_reads(cache: &Path) -> io::Result<u64> {
-    Ok(if_exists(remove_oldest(&cache.join(READS), 0))?.unwrap_or(0))
-}
-
-/// Returns the freed bytes.
-fn remove_oldest(directory: &Path, bytes_max: u64) -> io::Result<u64> {
-    let mut files = Vec::new();
-    for entry in fs::read_dir(directory)?.flatten() {
-        if let Ok(found) = entry.metadata() {
-            files.push((found.modified()?, found.len().max(4_096), entry.path()));
-        }
-    }
-    files.sort();
-    let mut bytes = 0;
-    let mut freed_bytes = 0;
-    for (_, length, path) in files.into_iter().rev() {
-        bytes += length;
-        if bytes > bytes_max && fs::remove_file(path).is_ok() {
-            freed_bytes += length;
-        }
-    }
-    Ok(freed_bytes)
 }

@@ -5,7 +5,7 @@ use std::io::{self, Read, Seek as _, SeekFrom};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use compute_folders::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
+use compute_base::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
 use compute_interface::event_stream::FollowingFile;
 use futures_util::stream;
 use parking_lot::Mutex;

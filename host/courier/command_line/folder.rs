@@ -10,8 +10,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
+use compute_base::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
 use compute_folders::rules::{UNKNOWN_KIND, check_target};
-use compute_folders::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
 use tar::{Builder, EntryType, Header};
 
 use crate::base::node_files::{NodeFiles, is_refused};

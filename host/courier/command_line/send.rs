@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::pin::Pin;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
-use compute_folders::stamp::{ChangedWhileRead, RETRY_PAUSES};
+use compute_base::stamp::{ChangedWhileRead, RETRY_PAUSES};
 use compute_interface::client::{ApiError, BlockingClient, NodeClient, ReceivedProblem};
 use compute_interface::event_stream::FollowingFile;
 use compute_interface::terminal::{ExitStatus, interrupted, print_error};

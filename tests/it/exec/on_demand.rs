@@ -2,11 +2,14 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::process::Command;
+use std::time::UNIX_EPOCH;
 
+use compute_base::stamp::keeps_stamps;
 use fastrand::Rng;
 
 use super::{exec, files_in, packs_in, tool};
-use crate::support::{Ran, TestNode, Workplace, root, size};
+use crate::support::{Ran, TestNode, Workplace, precompiled_node, require, root, size};
 
 fn random_path(random: &mut Rng) -> String {
     let depth = random.choice([1, 1, 2, 2, 3]).unwrap();
@@ -216,4 +219,38 @@ fn the_questions_and_their_gas_are_the_golden_ones() {
         fs::write(&file, &now).unwrap();
     }
     assert_eq!(now, fs::read_to_string(file).unwrap());
+}
+
+#[test]
+fn a_large_program_is_read_only_if_it_runs_or_has_changed() {
+    if !require("strace") {
+        return;
+    }
+    let here = Workplace::new();
+    // The custom section has an empty name, and 9 MiB in all.
+    let section = [&[0, 0x80, 0x80, 0xc0, 4], &vec![0; 9 << 20][..]].concat();
+    let opens_program = |said: &str| {
+        let mut traced = Command::new("strace");
+        traced.args([
+            "-f",
+            "--quiet=all",
+            "-o",
+            "calls",
+            "-P",
+            "large.wasm",
+            "--trace=openat",
+            precompiled_node(),
+        ]);
+        traced.args(["--data-dir=node-data", "exec", "large.wasm"]).current_dir(here.path(""));
+        assert_eq!(Ran::of(traced).output(), said);
+        fs::read_to_string(here.path("calls")).unwrap().contains("openat")
+    };
+    for said in ["one", "two"] {
+        let module = wat::parse_str(tool(&format!("out {said}"))).unwrap();
+        let file = here.file("large.wasm", [&module[..], &section].concat());
+        fs::File::open(file).unwrap().set_modified(UNIX_EPOCH).unwrap();
+        assert!(opens_program(said));
+        // A stamp counts only after a tick of the clock.
+        assert_eq!(opens_program(said) && opens_program(said), !keeps_stamps(&here.path("")));
+    }
 }

@@ -14,7 +14,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::PathBuf;
 use std::time::{Duration, UNIX_EPOCH};
 
-use compute_folders::stamp::keeps_inode;
+use compute_base::stamp::keeps_inode;
 
 use super::InboxMark;
 use crate::base::private_file;

@@ -1,5 +1,5 @@
-//! Detection of files that change while they are sent. Metadata shows most writes at once. A second
-//! read shows the others: those through a memory map, and those within one tick of a coarse clock.
+//! Detection of changed files. Metadata shows most writes at once. A second read shows the others:
+//! those through a memory map, and those within one tick of a coarse clock.
 
 use std::collections::HashMap;
 use std::fs::{File, Metadata};
@@ -29,7 +29,7 @@ const WITHOUT_INODES: [FsWord; 3] = [0x4d44, 0x2011_bab0, 0x6573_5546];
 const WITHOUT_WRITEBACK: [FsWord; 3] = [0x0102_1994, 0x8584_58f6, 0x9584_58f6];
 
 /// Files of one scan that are synced alone. For more, one sync of their file system is faster.
-pub(crate) const SINGLE_SYNCS_MAX: usize = 16;
+const SINGLE_SYNCS_MAX: usize = 16;
 
 #[derive(Debug, thiserror::Error)]
 #[error("it changed while it was read; send it when no program writes to it, or send a snapshot")]
@@ -62,7 +62,7 @@ impl WriteStamp {
 
     /// Returns the stamp in the form that a catalog has. Release 0.6.0 took its stamps without a
     /// writeback, so they may hide a write. The inverted inode lets none of them match.
-    pub(crate) const fn stored(self) -> Self {
+    pub const fn stored(self) -> Self {
         Self { inode: !self.inode, ..self }
     }
 
@@ -82,7 +82,7 @@ impl WriteStamp {
 /// A write through a memory map sets the ctime only if its page is clean. If a recorder writes to a
 /// page before and after a scan, the second write shows only if the scan has written the page back.
 #[derive(Default)]
-pub(crate) struct StampTaker {
+pub struct StampTaker {
     single_syncs: usize,
     /// The start of the sync of each device's file system.
     synced: HashMap<u64, Duration>,
@@ -113,7 +113,7 @@ impl StampTaker {
 }
 
 /// Returns whether equal stamps mean equal content in this directory, also after a new mount.
-pub(crate) fn keeps_stamps(directory: &Path) -> bool {
+pub fn keeps_stamps(directory: &Path) -> bool {
     rustix::fs::statfs(directory).is_ok_and(|it| {
         !WITHOUT_INODES.contains(&it.f_type) && !WITHOUT_WRITEBACK.contains(&it.f_type)
     })
