@@ -197,8 +197,8 @@ def check(places, programs, arguments, slice_file):
     return output
 
 
-def check_ripgrep(places, folder, wasmtime):
-    """Searches the documents of this repository in the node and in wasmtime."""
+def built_ripgrep(folder):
+    """Returns the path of ripgrep for WASI, which is built if missing."""
     installed = folder / f"ripgrep-{RIPGREP_VERSION}"
     module = installed / "bin/rg.wasm"
     if not module.exists():
@@ -206,6 +206,12 @@ def check_ripgrep(places, folder, wasmtime):
             run(["cargo", "install", "ripgrep", "--version", RIPGREP_VERSION, "--locked",
                  "--target", "wasm32-wasip1", "--target-dir", work, "--root", installed],
                 Unavailable)
+    return module
+
+
+def check_ripgrep(places, folder, wasmtime):
+    """Searches the documents of this repository in the node and in wasmtime."""
+    module = built_ripgrep(folder)
     command = [str(places.node), "run", "--module", str(module), "--root", "docs",
                *(f"--arg={argument}" for argument in SEARCH), "--out", str(places.out), "LICENSE"]
     result = check_run(command, "", places, wasmtime)

@@ -12,6 +12,7 @@ import sys
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
+from built import built_ripgrep
 from harness import ROOT, TIMEOUT_S, Node, node_under_test, require
 
 PROGRAMS, WASMTIME = Path(sys.argv[2]).resolve(), Path(sys.argv[3]).resolve()
@@ -51,6 +52,22 @@ CRATE = {
         #[test] fn fails() { assert_eq!(1, 2); }
     """,
 }
+SCRIPTS = {
+    ".git/HEAD": "ref: refs/heads/main\n",
+    ".gitignore": "node_modules\n*.log\n",
+    "debug.log": "chunk\n",
+    "src/main.js": 'import { chunk } from "lodash-es";\nconsole.log(JSON.stringify(chunk([1, 2, 3], 2)));\n',
+    "src/broken.js": 'import "missing";\n',
+}
+PYTHON_TESTS = {
+    "tests/number.txt": "7",
+    "tests/test_sample.py": """
+import pathlib
+def test_fixture(): assert pathlib.Path(__file__).with_name("number.txt").read_text() == "7"
+def test_fails(): assert [1, 2] == [1, 3]
+""",
+}
+PYTEST = "pytest==9.2.0", "iniconfig==2.3.1", "packaging==26.4", "pluggy==1.7.0", "pygments==3.0.0"
 
 
 def files_in(top: Path) -> dict[Path, bytes | None]:
@@ -124,6 +141,38 @@ def format_go(node: Node) -> None:
     compare(node, "gofmt", GO_FILES, lines)
 
 
+def search_and_bundle(node: Node) -> None:
+    (built := PROGRAMS / "built").mkdir(exist_ok=True)
+    search = f"$EXEC {built_ripgrep(built)} --sort=path"
+    subprocess.run(["npm", "install", "--silent", "--prefix", node.work / "npm", "lodash-es@4.18.1"], check=True)
+    lines = {
+        "cp -r $WORK/npm/node_modules .": 0,
+        f"test $({search} --files | wc -l) = 2": 0,
+        f"{search} chunk .": 0,
+        f"{search} --no-ignore --count chunk .": 0,
+        "$EXEC $TOOLS/esbuild.wasm src/main.js --bundle --log-level=warning --outfile=dist/main.js": 0,
+        "node dist/main.js | grep -Fx '[[1,2],[3]]'": 0,
+        "$EXEC $TOOLS/esbuild.wasm src/broken.js --bundle": 1,
+    }
+    compare(node, "scripts", SCRIPTS, lines)
+
+
+def test_in_python(node: Node) -> None:
+    """wasmtime has no `/dev/null`, so pytest runs only here."""
+    for path, text in PYTHON_TESTS.items():
+        (file := node.work / "python" / path).parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text)
+    install = [sys.executable, "-m", "pip", "install", "--quiet", "--no-deps", "--no-compile"]
+    subprocess.run([*install, "--target", node.work / "packages", *PYTEST], check=True)
+    grants = ["--dir=python::/work", "--dir=packages::/packages::ro", "--env=PYTHONPATH=/packages"]
+    # Python for WASI has neither `dup` nor `umask`.
+    options = ["--capture=sys", "-p", "no:faulthandler", "-p", "no:cacheprovider"]
+    pytest = [PROGRAMS / "cpython-3.12.wasm", "-m", "pytest", *options, "/work"]
+    ran = node.run("exec", *grants, "--write", "--discard=__pycache__", *pytest)
+    node.expect(ran.returncode == 1 and "1 failed, 1 passed" in ran.stdout and "2 != 3" in ran.stdout, f"pytest: {ran}")
+    node.expect(len(files_in(node.work / "python")) == 3, "pytest has left its caches")
+
+
 def test_crate(node: Node) -> None:
     cargo = 'CARGO_TARGET_WASM32_WASIP1_RUNNER="$EXEC" cargo test -q --target-dir $WORK/target --target wasm32-wasip1'
     # Cargo names the runner of a failed test, and each runtime describes a trap in its own words.
@@ -140,5 +189,5 @@ def test_crate(node: Node) -> None:
 if __name__ == "__main__":
     require("make", "node")
     with node_under_test() as tested:
-        for check in assemble, verify_in_javascript, format_go, test_crate:
+        for check in assemble, verify_in_javascript, format_go, search_and_bundle, test_in_python, test_crate:
             check(tested)
