@@ -7,6 +7,7 @@
 mod made_files;
 /// Notes about files in a directory that a command skips.
 pub mod left_out;
+pub mod acl;
 mod real_paths;
 pub mod privacy;
 pub mod git;

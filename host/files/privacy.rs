@@ -8,18 +8,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compute_base::private_file::directory_of;
-use rustix::io::Errno;
 
+use crate::acl::has_denying_acl;
 use crate::real_paths::RealFile;
-
-/// The extended attribute with the ACL of a file.
-pub const POSIX_ACL: &str = "system.posix_acl_access";
-
-/// A longer ACL, of more than 127 entries, counts as one that denies.
-const ACL_BYTES_MAX: usize = 1_024;
-
-/// The tags of an ACL's entries for named users, groups and their mask.
-const NOT_IN_MODE: u8 = 0x1e;
 
 /// The bits of a mode that let the group and all others read.
 pub(crate) const READ_BY_ALL: u32 = 0o044;
@@ -81,19 +72,6 @@ pub fn is_private(path: &Path) -> bool {
     })
 }
 
-/// Returns whether an ACL keeps a user or a group from reading, which the mode does not show.
-pub(crate) fn has_denying_acl(path: &Path, found: &Metadata) -> bool {
-    let mut acl = [0; ACL_BYTES_MAX];
-    let length = match rustix::fs::getxattr(path, POSIX_ACL, &mut acl) {
-        Ok(length) => length,
-        Err(error) => return error == Errno::RANGE,
-    };
-    let needed = if found.is_dir() { 0o5 } else { 0o4 };
-    // After a version, each entry has a tag, rights and an id.
-    let (entries, _) = acl.get(4..length).unwrap_or_default().as_chunks::<8>();
-    entries.iter().any(|&[tag, _, rights, ..]| tag & NOT_IN_MODE != 0 && rights & needed != needed)
-}
-
 /// Returns the group that a new file at `path` gets, also if its directory is new too.
 pub(crate) fn group_at(path: &Path) -> u32 {
     let directory = existing_part_of(directory_of(path)).and_then(|it| it.metadata().ok());
@@ -130,6 +108,7 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
+    use crate::acl::POSIX_ACL;
 
     #[test]
     fn a_file_that_excludes_one_user_or_group_is_private() {

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 
 use compute_base::private_file::directory_of;
 
-use crate::privacy::has_denying_acl;
+use crate::acl::has_denying_acl;
 
 /// Most directories in memory. A full cache starts anew.
 const DIRECTORIES_MAX: usize = 1_024;

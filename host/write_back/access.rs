@@ -9,7 +9,7 @@ use rustix::fs::{XattrFlags, fgetxattr, flistxattr, fremovexattr, fsetxattr};
 use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 
-use compute_files::privacy::POSIX_ACL;
+use compute_files::acl::{POSIX_ACL, plain_mode};
 
 /// Permissions of the group and of others.
 pub const SHARED_BITS: u32 = 0o077;
@@ -17,11 +17,6 @@ pub const SHARED_BITS: u32 = 0o077;
 /// The extended attributes with ACLs, and Linux's limit on one.
 const ACL_NAMES: [&str; 2] = [POSIX_ACL, "system.posix_acl_default"];
 const ACL_BYTES_MAX: usize = 64 << 10;
-
-/// Tags of the entries of an ACL.
-const NAMED_USER: u8 = 2;
-const OWN_GROUP: u8 = 4;
-const NAMED_GROUP: u8 = 8;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileAccess {
@@ -65,18 +60,7 @@ impl FileAccess {
 
     /// Returns the widest mode that gives nobody more without the ACL.
     pub fn plain_mode(&self) -> u32 {
-        let entries = self.acls.get(POSIX_ACL).and_then(|acl| acl.get(4..)).unwrap_or_default();
-        let mut mode = self.mode;
-        for [tag, _, bits, ..] in entries.as_chunks::<8>().0 {
-            let denied = !(u32::from(*bits) & self.mode >> 3) & 0o7;
-            mode &= !match *tag {
-                NAMED_USER => denied << 3 | denied,
-                OWN_GROUP => denied << 3,
-                NAMED_GROUP => denied,
-                _ => 0,
-            };
-        }
-        mode
+        self.acls.get(POSIX_ACL).map_or(self.mode, |acl| plain_mode(self.mode, acl))
     }
 
     /// Returns the permissions that a copy must lack.
