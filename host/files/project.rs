@@ -16,6 +16,6 @@ mod tests;
 pub use self::mounts::{GuestDirectory, ProjectMount};
 pub use self::packed::pack_whole;
 pub use self::places::Project;
-pub use self::read_set::{ReadSet, read_for_proof};
+pub use self::read_set::{ChangedTree, ReadSet, read_for_proof, short_hash};
 pub use self::reader::{FormerEntry, ProjectReader};
 pub use self::secrets::SecretGrants;

@@ -131,8 +131,9 @@ mod tests {
             let content = vec![7; bytes];
             let copy = Spool::default().copied(&mut content.as_slice(), bytes_max).unwrap();
             assert!(std::fs::read(copy.path()).unwrap() == content);
-            let error =
-                copied(&mut [content.as_slice(), &[7]].concat().as_slice(), bytes_max).unwrap_err();
+            let error = Spool::default()
+                .copied(&mut [content.as_slice(), &[7]].concat().as_slice(), bytes_max)
+                .unwrap_err();
             assert!(error.to_string().contains("`compute.slice_bytes_max`"), "{error}");
         }
     }

@@ -180,7 +180,9 @@ fn check_program(evidence: &Evidence, rerunner: &Rerunner) -> Vec<CheckedPart> {
     let mut checked = Vec::new();
     let is_senders = |job: &ClaimedJob| parts.is_senders_program(job.proof.job());
     if !parts.packed.is_empty() && evidence.jobs.iter().any(is_senders) {
-        let remedy = "name the one that you expect by --module, and its files by --root";
+        let is_process = |job: &ClaimedJob| job.proof.job().world.input().is_stdin();
+        let option = if evidence.jobs.iter().any(is_process) { "--dir" } else { "--root" };
+        let remedy = format!("name the one that you expect by --module, and its files by {option}");
         let why = format!("{SENDERS_PROGRAM}; {remedy}");
         checked.push(CheckedPart::new(Program, PartStatus::Skipped, why));
     }

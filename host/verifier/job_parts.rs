@@ -18,7 +18,7 @@ use compute_agents::{Runtimes, StoredRuntime, python_data};
 use compute_base::digest::Digest;
 use compute_files::assets::{open_asset, read_asset};
 use compute_files::job_inputs::JobInputArgs;
-use compute_files::project::GuestDirectory;
+use compute_files::project::{ChangedTree, GuestDirectory};
 use compute_jobs::job::{
     Asset, BUILT_IN, BuiltInModule, LANGUAGE, ONNX, RunSettings, Workload, limits_of,
 };
@@ -115,8 +115,11 @@ impl JobParts {
     }
 
     fn open_for_bill(&self, evidence: &Evidence, job: &Job) -> anyhow::Result<()> {
-        if !job.assets.is_empty() {
-            self.given_assets(evidence, job)?;
+        if !job.assets.is_empty()
+            && let Err(error) = self.given_assets(evidence, job)
+            && !error.is::<ChangedTree>()
+        {
+            return Err(error);
         }
         let runs_model = [&ONNX, &LANGUAGE].iter().any(|it| it.has_version(&job.module));
         let models = self.given.models_of_bill.iter().filter(|_| runs_model);
@@ -143,7 +146,10 @@ impl JobParts {
             let remedy = "omit the script, and give its --dir, or `--asset NAME=FILE`";
             return other(format!("a script of `node exec` is one of the guest's files; {remedy}"));
         }
-        let assets = self.given_assets(evidence, first).map_err(fault)?;
+        let assets = match self.given_assets(evidence, first) {
+            Err(error) if error.is::<ChangedTree>() => return other(error.to_string()),
+            assets => assets.map_err(fault)?,
+        };
         for (name, digest) in &assets {
             let is_given = |(own, it): (&str, _)| it == *digest && (own == name || own.is_empty());
             if !jobs().flat_map(assets_of).any(is_given) {

@@ -21,7 +21,7 @@ use compute_base::digest::{Digest, Hasher};
 use compute_base::private_file;
 use compute_base::storage::if_exists;
 use compute_files::left_out::first_of;
-use compute_files::project::Project;
+use compute_files::project::{Project, short_hash};
 use compute_layout::assets_of;
 use compute_proof::SliceProof;
 use compute_runner::batch::BatchJob;
@@ -172,10 +172,7 @@ impl Preview {
         if program != self.program {
             bail!(refusal("the program, a variable or standard input changed"));
         }
-        ensure!(
-            result == self.result,
-            refusal("the guest's files changed, and so did its result,")
-        );
+        ensure!(result == self.result, refusal("a file or an option changed its result"));
         Ok(())
     }
 }
@@ -218,11 +215,6 @@ fn hashes_of(path: &Path, entry: &TreeEntry<'_>) -> Option<(u64, u64)> {
         TreeEntry::Link(target) => &target[..],
     };
     Some((short_hash(path.as_os_str().as_bytes()), short_hash(content)))
-}
-
-/// 64 bits keep the record of a large project small. Its result is compared by a whole digest.
-pub fn short_hash(bytes: &[u8]) -> u64 {
-    u64::from_le_bytes(Digest::of(bytes).as_bytes().as_chunks().0[0])
 }
 
 fn is_expired(record: &Path) -> io::Result<bool> {

@@ -14,14 +14,13 @@ use serde::{Deserialize, Serialize};
 use super::changes::ChangesArchive;
 use super::host::{ProcessHost, RunHistory};
 use super::job::ProcessJob;
-use super::preview::short_hash;
 use super::reads_cache::ReadsCache;
 use compute_base::binary::Binary;
 use compute_base::digest::Digest;
 use compute_base::storage::digest_of;
+use compute_files::project::ReadSet;
 use compute_runner::RunAnswer;
 use compute_runner::batch::{AssetSource, BatchAsset, BatchRequest, GuestSource};
-use compute_sandbox::process::Question;
 use compute_sandbox::{JobInput, Outcome, ROOT_TREE, StdinAccess};
 
 /// Runs of one command that are kept, such as those on several branches.
@@ -31,8 +30,7 @@ const RUNS_MAX: usize = 4;
 struct EarlierRun {
     /// The node finds a result by this, without the code of the module.
     module: Digest,
-    /// Each question, with the hash of its answer.
-    answers: Vec<(Question, u64)>,
+    read_set: ReadSet,
     /// The length and the digest of standard input, if the guest has read that.
     input: Option<(u64, Digest)>,
     /// The transcript before that, for which the writer of the input may wait.
@@ -78,10 +76,7 @@ impl EarlierRuns {
         for run in &self.runs {
             host.reader.reset();
             // The run reports an error, if its guest still asks that question.
-            let is_same = |(question, hash): &(_, u64)| {
-                host.reader.answer(question).is_ok_and(|answer| short_hash(&answer) == *hash)
-            };
-            if !run.answers.iter().all(is_same) {
+            if run.read_set.repeat(&mut host.reader).is_err() {
                 continue;
             }
             let mut request = job.request.clone();
@@ -114,12 +109,11 @@ impl EarlierRuns {
         let is_fresh =
             host.reader.read_seed().is_some() || history.has_read_time && self.is_time_unpinned;
         let Some(prompt) = history.prompt.filter(|_| !is_fresh && is_whole(answer)) else { return };
-        let answers = host.reader.observations().0.iter();
-        let answers = answers.map(|(question, answer)| (question.clone(), short_hash(answer)));
+        let read_set = ReadSet::of(host.reader.observations());
         let job = answer.result.proof.job();
         let input =
             (!job.world.input().is_withheld()).then_some((job.input.bytes, job.input.blake3));
-        let run = EarlierRun { module: job.module, answers: answers.collect(), input, prompt };
+        let run = EarlierRun { module: job.module, read_set, input, prompt };
         self.runs.retain(|other| *other != run);
         self.runs.truncate(RUNS_MAX - 1);
         self.runs.insert(0, run);

@@ -58,7 +58,8 @@ impl SavedResult<'_> {
         if !self.args.write {
             // The guest may have copied any file that it has read.
             let sources = self.sources();
-            let is_private = private_outside(sources.iter().map(PathBuf::as_path), out).is_some();
+            let is_private = self.host.reader.has_read_secret()
+                || private_outside(sources.iter().map(PathBuf::as_path), out).is_some();
             self.write_files(out, self.new_files().private_if(is_private))?;
             return self.write_read_set(out, is_private);
         }

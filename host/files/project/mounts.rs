@@ -37,13 +37,15 @@ impl GuestDirectory {
     /// Parses `HOST[::GUEST[::ro]]`.
     pub fn parse(value: OsString) -> Result<Self, String> {
         let bytes = value.as_bytes();
-        // In `HOST::ro`, the second part is the guest's path.
-        let has_guest = |rest: &&[u8]| rest.windows(2).any(|pair| pair == b"::");
-        let read_only = bytes.strip_suffix(b"::ro").filter(has_guest);
-        let bytes = read_only.unwrap_or(bytes);
+        let read_only = bytes.strip_suffix(b"::ro");
         let is_read_only = read_only.is_some();
+        let bytes = read_only.unwrap_or(bytes);
         let (host, guest) = match bytes.windows(2).position(|pair| pair == b"::") {
             Some(at) => (&bytes[..at], &bytes[at + 2..]),
+            // Under wasmtime, this form is a writable `/ro`.
+            None if is_read_only => {
+                return Err("`::ro` follows HOST::GUEST, as in `.::.::ro`".into());
+            }
             None => (bytes, bytes),
         };
         let [host, guest] = [host, guest].map(|bytes| Path::new(OsStr::from_bytes(bytes)));

@@ -1,14 +1,14 @@
 //! `ReadSet`: all that is needed to make the root tree of a process again from its directories.
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use compute_base::digest::Digest;
 use compute_base::private_file::read_shared;
 use compute_jobs::job::COPIED_BYTES_MAX;
 use compute_sandbox::SharedBytes;
-use compute_sandbox::process::{Observations, ObservedEntry, Question};
+use compute_sandbox::process::{Observations, Question};
 use serde::{Deserialize, Serialize};
 
 use super::mounts::GuestDirectory;
@@ -18,13 +18,26 @@ use super::secrets::{SecretGrants, is_of_secret};
 use crate::listing::{PackedDirectory, TreeOrigin};
 use crate::tree_filter::TreeFilter;
 
-#[derive(Serialize, Deserialize)]
+#[derive(PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadSet {
     /// Present if the guest has read a fresh seed.
     pub seed: Option<Digest>,
     /// The secrets of which the guest has got the constant attributes.
     withheld: BTreeSet<String>,
-    questions: Vec<Question>,
+    /// Each question, with the hash of its answer.
+    answers: Vec<(Question, u64)>,
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "`{}` differs from what the run has observed; give the same --dir and --exclude, with the \
+    files as they were then",
+    path.display()
+)]
+pub struct ChangedTree {
+    path: PathBuf,
+    /// The number of answers before it.
+    equal_answers: usize,
 }
 
 impl ReadSet {
@@ -34,7 +47,8 @@ impl ReadSet {
             Question::Attributes(path) if is_of_secret(answer) => Some(path.clone()),
             _ => None,
         });
-        Self { seed, withheld: withheld.collect(), questions: answers.keys().cloned().collect() }
+        let hashes = answers.iter().map(|(question, it)| (question.clone(), short_hash(it)));
+        Self { seed, withheld: withheld.collect(), answers: hashes.collect() }
     }
 
     /// Reads the read set of a root tree.
@@ -50,7 +64,18 @@ impl ReadSet {
         })
     }
 
-    /// Asks the questions again. `source` is the file that has the seed.
+    /// Asks the questions again. Fails with a [`ChangedTree`] at the first other answer.
+    pub fn repeat(&self, reader: &mut ProjectReader) -> anyhow::Result<()> {
+        for (equal_answers, (question, hash)) in self.answers.iter().enumerate() {
+            if short_hash(&reader.answer(question)?) != *hash {
+                let path = reader.project().shown(question.path().unwrap_or_default().as_ref());
+                return Err(ChangedTree { path, equal_answers }.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes the root tree again. `source` is the file that has the seed.
     pub fn answer(
         &self,
         source: &Path,
@@ -60,17 +85,7 @@ impl ReadSet {
         let grants = SecretGrants::AllExcept(self.withheld.clone());
         let mut reader = ProjectReader::new(Project::open(directories, filter)?, grants);
         reader.seed = self.seed;
-        let opens_file =
-            |it: &&Question| matches!(it, Question::Attributes(_) | Question::Content(_));
-        let (of_files, others): (Vec<_>, Vec<_>) = self.questions.iter().partition(opens_file);
-        others.into_iter().try_for_each(|question| reader.answer(question).map(drop))?;
-        // A file that has gone makes another tree, as an edit does.
-        let entries = reader.observations().entries();
-        for question in of_files {
-            if question.path().and_then(|path| entries.get(path)) == Some(&ObservedEntry::File) {
-                reader.answer(question)?;
-            }
-        }
+        self.repeat(&mut reader)?;
         let mut origins = reader.origins();
         origins.extend(self.seed.map(|_| TreeOrigin::Archive(source.to_owned())));
         Ok(PackedDirectory { archive: reader.observations().to_archive()?, origins })
@@ -86,13 +101,24 @@ pub fn read_for_proof(
     read: impl Fn(&TreeFilter) -> anyhow::Result<PackedDirectory>,
 ) -> anyhow::Result<PackedDirectory> {
     let tops = Vec::from_iter(directories.iter().map(|it| it.host.as_path()));
-    let mut usual = None;
+    let progress = |tree: &anyhow::Result<_>| match tree {
+        Ok(_) => usize::MAX,
+        Err(error) => error.downcast_ref::<ChangedTree>().map_or(0, |it| it.equal_answers),
+    };
+    let mut nearest = None;
     for filter in filter.for_proof(proof, &tops) {
-        match read(&filter) {
-            Ok(tree) if named == Some(Digest::of(&tree.archive)) => return Ok(tree),
-            Ok(tree) if !matches!(usual, Some(Ok(_))) => usual = Some(Ok(tree)),
-            other => usual = usual.or(Some(other)),
+        let tree = read(&filter);
+        if tree.as_ref().is_ok_and(|tree| named == Some(Digest::of(&tree.archive))) {
+            return tree;
+        }
+        if nearest.as_ref().is_none_or(|nearest| progress(&tree) > progress(nearest)) {
+            nearest = Some(tree);
         }
     }
-    usual.context("there is always a filter")?
+    nearest.context("there is always a filter")?
+}
+
+/// 64 bits keep the record of a large project small. A whole digest confirms each match.
+pub fn short_hash(bytes: &[u8]) -> u64 {
+    u64::from_le_bytes(Digest::of(bytes).as_bytes().as_chunks().0[0])
 }

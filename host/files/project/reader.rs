@@ -23,7 +23,7 @@ use indicatif::HumanBytes;
 
 use super::disk::ProjectDisk;
 use super::places::Project;
-use super::secrets::{SECRET_ATTRIBUTES, SecretGrants, is_of_secret};
+use super::secrets::{SECRET_ATTRIBUTES, SecretGrants, is_of_secret, is_secret};
 use crate::left_out::LeftOut;
 use crate::listing::{TreeOrigin, WalkedEntry, WalkedKind, time_of};
 
@@ -77,6 +77,15 @@ impl ProjectReader {
     /// Returns the seed if the guest has read it.
     pub fn read_seed(&self) -> Option<Digest> {
         self.seed.filter(|_| self.observations.0.contains_key(&Question::Seed))
+    }
+
+    /// Returns whether the guest has got the content of a secret, or a time that derives from it.
+    pub fn has_read_secret(&self) -> bool {
+        self.observations.0.iter().any(|(question, answer)| match question {
+            Question::Attributes(_) if is_of_secret(answer) => false,
+            Question::Attributes(path) | Question::Content(path) => is_secret(self.project(), path),
+            _ => false,
+        })
     }
 
     /// Forgets all answers, for another run.

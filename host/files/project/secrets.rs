@@ -29,17 +29,20 @@ impl SecretGrants {
 
     /// Returns the pattern for a path of the guest, if that is a secret without a grant.
     pub(super) fn withheld_pattern(&self, project: &Project, path: &str) -> Option<String> {
-        let (mount, below) = project.mount_of(path.as_ref())?;
-        let is_granted = || match self {
+        let (_, below) = project.mount_of(path.as_ref())?;
+        let is_granted = match self {
             Self::Matches(patterns) => patterns.excludes(below, false),
             Self::AllExcept(withheld) => !withheld.contains(path),
         };
-        let is_withheld = is_hidden(below)
-            && !path.ends_with("ignore")
-            && !is_granted()
-            && GitIgnores::default().ignores_by_name(&mount.real, below.to_str()?);
-        is_withheld.then(|| shell_word(Path::new("/").join(below)))
+        (!is_granted && is_secret(project, path)).then(|| shell_word(Path::new("/").join(below)))
     }
+}
+
+pub fn is_secret(project: &Project, path: &str) -> bool {
+    project.mount_of(path.as_ref()).is_some_and(|(mount, below)| {
+        let is_ignored = |below| GitIgnores::default().ignores_by_name(&mount.real, below);
+        is_hidden(below) && !path.ends_with("ignore") && below.to_str().is_some_and(is_ignored)
+    })
 }
 
 /// Returns whether an answer has the attributes of a secret.

@@ -47,7 +47,8 @@ proptest! {
         let directories = [directory("p", "."), directory("sdk", "/d/sdk::ro")];
         let directories = directories.map(|it| GuestDirectory::parse(it).unwrap());
         let project = Project::open(&directories, &TreeFilter::new(vec!["gone".into()], None));
-        let mut reader = ProjectReader::new(project.unwrap(), SecretGrants::of_option(&[]).unwrap());
+        let grants = SecretGrants::of_option(&[]).unwrap();
+        let mut reader = ProjectReader::new(project.unwrap(), grants);
         for question in &questions {
             if let Ok(answer) = reader.answer(question) {
                 prop_assert!(!String::from_utf8_lossy(&answer).contains(WITHHELD), "{question:?}");

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | `jobs/TENANT/` | arguments, environments and scripts | after the last proof that names them |
 //! | `bought/` | the same, of jobs that a remote has run | the least recently used first |
-//! | `observed/` | read sets, under the digests of their root trees | the least recently used first |
+//! | `observed/` | read sets, by the digests of their root trees | the least recently used first |
 //! | `completions/TENANT/` | prompts and completions | the oldest first |
 //! | `TENANT/`, `texts/` | texts from earlier releases | never |
 //!

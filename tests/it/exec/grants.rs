@@ -1,6 +1,7 @@
 //! Secrets, read-only directories, and the changes that are dropped or only checked.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
 use super::{exec, files_in, tool};
@@ -38,6 +39,18 @@ fn each_use_of_a_secret_stops_the_run() {
     }
     let open = "cat .tracked; cat .toolignore; cat build/.env";
     exec(&here, "--dir p::.", open).is(0, "<.tracked><.toolignore><build/.env>", "");
+}
+
+#[test]
+fn a_result_is_private_if_its_guest_has_read_a_secret() {
+    let here = project();
+    for (name, mode) in [("a", 0o644), (".env", 0o600)] {
+        here.file("tool.wat", tool(&format!("cat {name}")));
+        let line = format!("exec --dir p::. --allow-secret .env --out saved{name} tool.wat");
+        assert_eq!(Ran::of(here.command_after("umask 022", line.split(' '))).code, 0);
+        let saved = here.path(format!("saved{name}/tool.wat.output/stdout"));
+        assert_eq!(saved.metadata().unwrap().permissions().mode() & 0o777, mode);
+    }
 }
 
 #[test]
@@ -89,7 +102,7 @@ fn nothing_changes_a_read_only_directory() {
     }
     fs::remove_file(here.path("p/d/b")).unwrap();
     assert_eq!(files_in(&here.path("p")), before);
-    for options in ["--dir p::/usr::rw", "--dir p::/a::ro --dir p::/b"] {
+    for options in ["--dir p::/usr::rw", "--dir p::ro", "--dir p::/a::ro --dir p::/b"] {
         let ran = exec(&here, options, "exit 0");
         assert!(ran.code == 125 && ran.stderr.contains("`::ro`"), "{ran:?}");
     }

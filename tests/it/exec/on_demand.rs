@@ -81,7 +81,7 @@ fn after_any_edit_a_repeat_equals_a_fresh_run() {
     for round in 0..size(4, 60) {
         let here = if round % 2 == 0 { &alone } else { &serving.here };
         random_project(here, &format!("p{round}"), &mut random);
-        let steps = random_steps(&mut random, &verbs, 12);
+        let steps = format!("list a; {}", random_steps(&mut random, &verbs, 12));
         let options = format!("--dir p{round}::. --reproducible --diff --reads");
         exec(here, &options, &steps);
         for _ in 0..5 {
@@ -187,9 +187,9 @@ fn each_copy_of_a_proof_is_checked_against_the_directories() {
     here.file("p/.env", "withheld");
     assert_verdicts("agree");
     here.file("p/a", "edited");
-    assert_verdicts("not comparable");
+    assert_verdicts("not comparable: `p/a` differs");
     fs::remove_file(here.path("p/a")).unwrap();
-    assert_verdicts("not comparable");
+    assert_verdicts("not comparable: `p/a` differs");
 }
 
 /// A change of this job or of its result is another world.
