@@ -138,3 +138,10 @@ def usage_of(*command: object) -> resource.struct_rusage:
 def compute(node: Node, *arguments: object) -> Timed:
     """Times `node compute ARGUMENTS`."""
     return timed(node.program, "--data-dir", node.data, "compute", *arguments)
+
+
+def both_runtimes(bench: Bench, tool: Path) -> tuple[list[object], list[object]]:
+    """Returns the commands that run a tool with compiled code, without its options."""
+    node, compiled = bench.optimised_node("module", "add", tool), bench.directory() / "tool.cwasm"
+    timed(WASMTIME, "compile", tool, "-o", compiled)
+    return [node.program, "--data-dir", node.data, "exec"], [WASMTIME, "run", "--allow-precompiled", compiled]

@@ -4,8 +4,9 @@ the clock, so only a repeat with `--reproducible` is replayed. The third row is 
 rewrite 2,000 files nine directories deep. Each has one function, so formatting costs little.
 
 The other rows are CPU times too. The tiny tool sorts three lines. Go's formatter reads three files
-of a project, beside which `node_modules` has the others. The filter copies a redirected file to a
-pipe, in blocks of 64 KiB.
+of a project, beside which `node_modules` has the others. zlib is built by `make -j2` with clang
+and `--reproducible`, after an edit of its README. The filter copies a redirected file to a pipe, in
+blocks of 64 KiB.
 """
 
 import os
@@ -14,7 +15,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from harness import ROOT
-from measuring import CACHE, WASMTIME, Bench, Row, timed
+from measuring import CACHE, WASMTIME, Bench, Row, both_runtimes, timed
+from zlib_rebuild import rebuild_row
 
 from subjects.small import PRINT_PEAK_KIB
 
@@ -53,14 +55,9 @@ def write_project(top: Path, files: int, functions_per_file: int) -> None:
 def rows(bench: Bench) -> Iterator[Row]:
     yield from formatter(bench)
     yield from tiny_runs(bench)
+    if not bench.is_quick:
+        yield rebuild_row(bench)
     yield from long_filter(bench)
-
-
-def both_runtimes(bench: Bench, tool: Path) -> tuple[list[object], list[object]]:
-    """Returns the commands that run a tool with compiled code, without its options."""
-    node, compiled = bench.optimised_node("module", "add", tool), bench.directory() / "tool.cwasm"
-    timed(WASMTIME, "compile", tool, "-o", compiled)
-    return [node.program, "--data-dir", node.data, "exec"], [WASMTIME, "run", "--allow-precompiled", compiled]
 
 
 def redirected(file: Path, *command: object) -> list[object]:
