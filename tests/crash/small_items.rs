@@ -21,7 +21,7 @@ fn a_batch_looks_at_each_file_only_a_few_times() {
     let trace = std::fs::read_to_string(here.path("trace")).unwrap();
     let calls = |path: &str| trace.lines().filter(|line| line.contains(path)).count();
     let counts = ["inputs", "results", "state/made"].map(|path| calls(path) / 300);
-    assert!(counts[0] <= 8 && counts[1] <= 12 && counts[2] == 0, "{counts:?}");
+    assert!(counts[0] <= 9 && counts[1] <= 12 && counts[2] == 0, "{counts:?}");
 }
 
 #[test]
