@@ -47,5 +47,7 @@ def built(name: str) -> Pair:
         modules.append(build(crate, "wasm32-wasip1", sources, dependencies) / f"{crate}.wasm")
         # Cargo resolves no two compatible versions of a crate in one package.
         flags.append(f"--extern={side}={build(crate, NATIVE, {'lib.rs': convert}, dependencies)}/lib{crate}.rlib")
+    # Cargo gives each crate a directory of its own, and names only those of this package's dependencies.
+    flags += [f"-Ldependency={it}" for it in sorted((BUILDS / "target" / NATIVE).glob("release/build/*/*/out"))]
     outputs = build(name, NATIVE, {"main.rs": PAIRS / "fuzzer.rs"}, [f'libfuzzer-sys = "={LIBFUZZER}"'], *flags)
     return Pair(name, modules, outputs / name, PAIRS / name / "seeds")
