@@ -3,7 +3,7 @@
 
     tests/language/check.py target/debug/node [large]
 
-The models stay in the Hub's cache (`HF_HOME`): 0.9 GB, and 1.6 GB for the other, `large` ones.
+The models stay in the Hub's cache (`HF_HOME`): 1.2 GB, and 1.3 GB for the other, `large` ones.
 Needs espeak-ng, and the Python packages `gguf` and `huggingface_hub`.
 """
 
@@ -128,7 +128,7 @@ def has_chat_perplexity(output: dict[str, Any]) -> bool:
 
 # Each runs in a few seconds, and shows another task.
 SMALL = {
-    "HuggingFaceTB/SmolLM2-135M-Instruct",
+    "openai-community/gpt2",
     "dslim/bert-base-NER",
     "cross-encoder/ms-marco-MiniLM-L6-v2",
     "openai/whisper-tiny",
@@ -272,7 +272,7 @@ def check_released_proof(node: Node) -> None:
     """A proof of the release 37d1d10b is verified with the module of that release."""
     release, module = ROOT / "tests/releases/37d1d10b", node.work / "released.wasm"
     module.write_bytes(gzip.decompress((release / "language.wasm.gz").read_bytes()))
-    job = ["--module", module, "--model", "HuggingFaceTB/SmolLM2-135M-Instruct", "--arg", "tokens=12"]
+    job = ["--module", module, "--model", CHAT, "--arg", "tokens=12"]
     verdict = node.output("compute", "verify", release / "question.txt.proof", release / "question.txt", *job)
     node.expect(verdict.startswith("agree"), f"the proof of 37d1d10b: {verdict}")
 
@@ -293,13 +293,15 @@ def check_pack(node: Node) -> None:
 
 if __name__ == "__main__":
     require("espeak-ng", "ffmpeg")
+    is_large = sys.argv[2:] == ["large"]
     with node_under_test() as node:
         for case in [*CASES, Case("openai/whisper-tiny", speech(node.work), is_transcribed)]:
-            if (case.model not in SMALL) == (sys.argv[2:] == ["large"]):
+            if (case.model not in SMALL) == is_large:
                 check(node, case)
-        if sys.argv[2:] != ["large"]:
-            for noise in size(NOISES[-1:], NOISES):
-                check_noise(node, *noise)
+        if is_large:
             check_gguf(node)
             check_released_proof(node)
+        else:
+            for noise in size(NOISES[-1:], NOISES):
+                check_noise(node, *noise)
             check_pack(node)

@@ -4,7 +4,7 @@
     tests/openai/check.py target/debug/node FOLDER
 
 The clients get only the node's address and a token. FOLDER has `node_modules` with the packages for JavaScript. The
-models stay in the Hub's cache (`HF_HOME`): 0.5 GB. Needs espeak-ng and Node.js.
+models stay in the Hub's cache (`HF_HOME`): 0.8 GB. Needs espeak-ng and Node.js.
 """
 
 import os
@@ -17,14 +17,13 @@ from pathlib import Path
 from typing import Any
 
 import openai
-from text import COMPLETION, MESSAGES, check_langchain, check_openai, with_tools
+from text import COMPLETION, END_TOKENS, MESSAGES, as_chat_model, check_langchain, check_openai
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "support"))
 from harness import node_under_test, require
 
 HERE = Path(__file__).resolve().parent
 MODELS = {
-    "chat": "HuggingFaceTB/SmolLM2-135M-Instruct",
     "embeddings": "sentence-transformers/all-MiniLM-L6-v2",
     "speech": "openai/whisper-tiny",
 }
@@ -110,11 +109,12 @@ if __name__ == "__main__":
     with node_under_test() as node:
         for name, model in MODELS.items():
             node.output("compute", "model", "add", model, "--name", name)
-        node.output("compute", "model", "add", with_tools(MODELS["chat"], node.work / "tools"))
+        for name in END_TOKENS:
+            node.output("compute", "model", "add", as_chat_model(node.work / name))
         secret = node.add_token("client", "run")
         with node.serving() as url:
             client = openai.OpenAI(base_url=f"{url}/v1", api_key=secret, max_retries=0)
-            assert {model.id for model in client.models.list()} == {*MODELS, "tools"}
+            assert {model.id for model in client.models.list()} == {*MODELS, *END_TOKENS}
             check_chat(client)
             check_openai(f"{url}/v1", secret)
             check_langchain(f"{url}/v1", secret)

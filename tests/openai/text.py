@@ -1,5 +1,6 @@
 """Structured output, tool calls and the Responses API, through `openai` and `langchain-openai`."""
 
+import json
 import shutil
 from pathlib import Path
 from typing import Any, Literal
@@ -12,18 +13,21 @@ from pydantic import BaseModel
 QUESTION = "What is the capital of France?"
 MESSAGES = [{"role": "user", "content": QUESTION}]
 COMPLETION = "The capital of France is Paris."
+# The token that ends a turn, for each template: a line break, or the end of a text.
+END_TOKENS = {"chat": 198, "tools": 50256}
 
 
 class City(BaseModel):
     name: Literal["Paris", "Rome"]
 
 
-def with_tools(model: str, folder: Path) -> Path:
-    """Links the files of a model into a folder, with a chat template that has tools."""
+def as_chat_model(folder: Path) -> Path:
+    """Links the files of GPT-2 into a folder, with the chat template of the folder's name."""
     folder.mkdir()
-    for name in ["config.json", "tokenizer.json", "tokenizer_config.json", "model.safetensors"]:
-        (folder / name).symlink_to(hf_hub_download(model, name))
-    shutil.copy(Path(__file__).with_name("tools.jinja"), folder / "chat_template.jinja")
+    for name in ["config.json", "tokenizer.json", "model.safetensors"]:
+        (folder / name).symlink_to(hf_hub_download("openai-community/gpt2", name))
+    (folder / "generation_config.json").write_text(json.dumps({"eos_token_id": END_TOKENS[folder.name]}))
+    shutil.copy(Path(__file__).with_name(f"{folder.name}.jinja"), folder / "chat_template.jinja")
     return folder
 
 
@@ -34,7 +38,7 @@ def check_openai(base_url: str, secret: str) -> None:
     reply = chat.parse(model="chat", messages=MESSAGES, response_format=City).choices[0].message
     assert reply.parsed == City(name="Paris"), reply
     tokens = chat.create(model="chat", messages=MESSAGES, logprobs=True, top_logprobs=2).choices[0].logprobs.content
-    assert "".join(token.token for token in tokens) == COMPLETION and -0.2 < tokens[5].logprob <= 0, tokens
+    assert "".join(token.token for token in tokens) == COMPLETION and -0.5 < tokens[5].logprob <= 0, tokens
 
     tools = [openai.pydantic_function_tool(City)]
     forced = {"tools": tools, "tool_choice": "required", "parallel_tool_calls": False}
