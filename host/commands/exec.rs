@@ -11,8 +11,9 @@ mod host;
 mod preview;
 mod replay;
 mod interrupts;
-mod write;
 mod save;
+mod again;
+mod write;
 
 use std::fs::Permissions;
 use std::io;
@@ -21,7 +22,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use anyhow::Context as _;
 use tempfile::TempDir;
 
-use self::changes::{ChangesArchive, GuestChange, first_entries, is_matched};
+use self::again::SecondRun;
+use self::changes::{ChangesArchive, GuestChange, first_entries};
 use self::host::ProcessHost;
 use self::job::ProcessJob;
 pub use self::options::{EXEC_EXAMPLES, ExecArgs};
@@ -98,9 +100,7 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
 
     let discarded = args.discarded_patterns()?;
     let last = result.last_entries(host.reader.project());
-    let former = host.reader.former_entries(|path, below| {
-        last.changes(path) && !is_matched(&discarded, below, false)
-    })?;
+    let former = last.former_entries(&mut host.reader, &discarded)?;
     let first = first_entries(&former);
     let project = host.reader.project();
     let changes = last.compare(&first, project, &discarded)?;
@@ -126,7 +126,9 @@ fn run(args: &ExecArgs, session: &Session) -> anyhow::Result<u8> {
         let output = (!result.has_long_streams()).then(|| result.streams().output);
         diff::print_all(&changes, output.as_deref(), with_own_mode)?;
     }
-    let transaction = || CheckedChanges::new(&run, args, &records);
+    let outcome = answer.result.outcome;
+    let again = SecondRun { args, session, cache: &cache, job: &job, host: &host, outcome };
+    let transaction = || CheckedChanges::new(&run, args, &records, again);
     let transaction = args.write.then(transaction).transpose()?.flatten();
     if let Some(out) = &args.out {
         SavedResult { args, job: &job, host: &host, answer: &answer, session }.write(out)?;

@@ -19,6 +19,8 @@ const SHARED_SEARCH_BITS: u16 = 0o011;
 const SQLITE_SUFFIXES: [&str; 4] = ["-wal", "-shm", "-journal", ""];
 
 const CHANGED: &str = "the user or another program changed it during this call; try again";
+const REPEATED: &str = "another program has made the same change meanwhile, so one of the two \
+    would be lost; try again";
 const UNSEEN: &str = "the user has a file or directory of this name, which is not in the sandbox; \
     use another name";
 const IN_USE: &str = "in use by another program, which has it locked, mapped or open for writing; \
@@ -33,6 +35,12 @@ pub trait GuestView {
 
     /// Returns why the guest may not create, change or remove a path.
     fn forbids(&self, path: &str) -> Option<String>;
+
+    /// Runs the guest again on the current files, and returns its plan. `None` if that is not
+    /// possible.
+    fn plan_again(&self) -> anyhow::Result<Option<WritePlan>> {
+        Ok(None)
+    }
 
     /// Returns whether the user has withdrawn the changes. They are then refused without a cause.
     fn is_interrupted(&self) -> bool {
@@ -53,6 +61,7 @@ impl TargetHandles<'_> {
         let open = self.open_inodes();
         let mut refusal = WriteRefusal::default();
         let mut needless = WritePlan::default();
+        let mut repeated = Vec::new();
         for path in Vec::from_iter(plan.changes.keys().cloned()) {
             if self.is_as_examined(&path, &plan.changes[&path], &open) {
                 continue;
@@ -71,11 +80,16 @@ impl TargetHandles<'_> {
                 Err(cause) if change.before != change.after || change.is_destination => {
                     refusal.add(&path, &format!("{cause:#}"));
                 }
-                _ => needless.changes.extend(plan.changes.remove_entry(&path)),
+                Err(_) => needless.changes.extend(plan.changes.remove_entry(&path)),
+                Ok(CheckedPath::AsPlanned) => {
+                    needless.changes.extend(plan.changes.remove_entry(&path));
+                    repeated.push(path);
+                }
             }
         }
         self.unstage(&needless);
-        refusal.into_result()
+        refusal.into_result()?;
+        check_repeated(&repeated, plan, view)
     }
 
     /// Keeps each removed directory that is not empty or is in use, unless a file needs its name.
@@ -206,6 +220,22 @@ impl TargetHandles<'_> {
         ensure!(!others.any(|it| it.is_protected()), DATABASE_IN_USE);
         Ok(())
     }
+}
+
+/// Checks the changes that another program has made first. That is harmless if both format a file,
+/// and a loss if both add to a counter. Only another run of the guest tells which it is.
+fn check_repeated(
+    repeated: &[String],
+    rest: &WritePlan,
+    view: &dyn GuestView,
+) -> Result<(), WriteRefusal> {
+    let Some(first) = repeated.first() else { return Ok(()) };
+    let again = view.plan_again().map_err(|error| WriteRefusal::of_error(first, &error))?;
+    let mut refusal = WriteRefusal::default();
+    if !again.is_some_and(|again| rest.has_effect_of(&again)) {
+        repeated.iter().for_each(|path| refusal.add(path, REPEATED));
+    }
+    refusal.into_result()
 }
 
 pub fn database_of(path: &str) -> &str {

@@ -62,6 +62,15 @@ impl WritePlan {
         self.changes.get(path).is_some_and(|it| it.before.is_none())
     }
 
+    /// Returns whether this plan leaves the same files as another, and makes its directories.
+    pub(crate) fn has_effect_of(&self, other: &Self) -> bool {
+        let files = |plan: &Self| {
+            Vec::from_iter(plan.changed_files().map(|(path, it)| (path.clone(), it.after)))
+        };
+        let mut created = other.changes.keys().filter(|path| other.creates(path));
+        files(self) == files(other) && created.all(|path| self.creates(path))
+    }
+
     /// Returns whether a removed path must go before the new ones can be made.
     pub(crate) fn makes_room(&self, path: &str) -> bool {
         self.creates(&as_other_kind(path)) || self.replaced_directory_above(path).is_some()

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use super::options::ExecArgs;
 use crate::print_error;
 use compute_files::left_out::first_of;
-use compute_files::project::{FormerEntry, Project, ProjectMount};
+use compute_files::project::{FormerEntry, Project, ProjectMount, ProjectReader};
 use compute_interface::exclude::ExcludePatterns;
 use compute_runner::RunResult;
 use compute_sandbox::process::{
@@ -108,9 +108,20 @@ impl<'a> ChangesArchive<'a> {
 impl<'a> LastEntries<'_, 'a> {
     /// Returns whether the guest has changed an entry of the start. All that was below a directory
     /// is gone with it.
-    pub fn changes(&self, path: &Path) -> bool {
+    fn changes(&self, path: &Path) -> bool {
         let mut above = path.ancestors().skip(1).filter_map(|above| self.0.get(above));
         self.0.contains_key(path) || above.any(|entry| *entry != Some(TreeEntry::Directory))
+    }
+
+    /// Returns the entries of the start that the guest has read or changed.
+    pub fn former_entries(
+        &self,
+        reader: &mut ProjectReader,
+        discarded: &ExcludePatterns,
+    ) -> anyhow::Result<BTreeMap<PathBuf, FormerEntry>> {
+        reader.former_entries(|path, below| {
+            self.changes(path) && !is_matched(discarded, below, false)
+        })
     }
 
     /// Returns the changes in the order of their paths.

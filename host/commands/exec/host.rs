@@ -51,6 +51,14 @@ impl ProcessHost {
         Self { reader, printer, spool, input: None, input_bytes_max, directory: directory.into() }
     }
 
+    /// Returns a silent host with the same seed and standard input, for another reader.
+    pub fn with_reader(&self, mut reader: ProjectReader) -> io::Result<Self> {
+        reader.seed = self.reader.seed;
+        let directory = tempfile::tempdir_in(&self.directory)?.keep();
+        let host = Self::new(reader, StreamPrinter::silent(), self.input_bytes_max, &directory);
+        Ok(Self { input: self.input.clone(), ..host })
+    }
+
     /// Reads standard input to its end, unless that is done. Returns a file with its bytes.
     pub fn read_input(&mut self) -> anyhow::Result<PathBuf> {
         if let Some(path) = &self.input {

@@ -34,11 +34,9 @@ impl ProcessJob {
         directory: &Path,
     ) -> anyhow::Result<(Self, ProcessProgram, ProjectReader)> {
         let path = args.program();
-        let filter = TreeFilter::new(args.exclude.clone(), args.out.clone());
-        let project = Project::open(&args.directories, &filter)?;
-        project.check_patterns(&args.directories)?;
-        project.print_notes();
-        let mut reader = ProjectReader::new(project, SecretGrants::of_option(&args.allow_secret)?);
+        let mut reader = project_reader(args)?;
+        reader.project().check_patterns(&args.directories)?;
+        reader.project().print_notes();
 
         let mut inputs = JobInputArgs::default().with_args(args.guest_args().to_vec());
         inputs.limits = args.limits;
@@ -64,4 +62,10 @@ impl ProcessJob {
         request.wanted.has_whole_log = args.write;
         Ok((Self { request, module, _spool: spool }, program, reader))
     }
+}
+
+pub fn project_reader(args: &ExecArgs) -> anyhow::Result<ProjectReader> {
+    let filter = TreeFilter::new(args.exclude.clone(), args.out.clone());
+    let project = Project::open(&args.directories, &filter)?;
+    Ok(ProjectReader::new(project, SecretGrants::of_option(&args.allow_secret)?))
 }

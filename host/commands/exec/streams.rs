@@ -37,6 +37,12 @@ impl StreamPrinter {
         }
     }
 
+    /// Returns a printer for which all is printed already.
+    pub fn silent() -> Self {
+        let replay = || StreamReplay { printed: usize::MAX, arrived: 0, escapes: false };
+        Self { stdout: replay(), stderr: replay(), unfinished: Vec::new() }
+    }
+
     /// Prints the next piece of a transcript.
     pub fn print_transcript(&mut self, piece: &[u8]) -> anyhow::Result<()> {
         let mut transcript = std::mem::take(&mut self.unfinished);

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, ensure};
 
+use super::again::SecondRun;
 use super::changes::{GuestChange, TreeEntry, is_matched};
 use super::interrupts;
 use super::options::ExecArgs;
@@ -35,13 +36,14 @@ const SHARED_USE_BITS: u32 = 0o055;
 const OWNER_EXECUTE_BIT: u32 = 0o100;
 
 /// The rules of this command are checked before there is a plan.
-struct ProjectView {
+struct ProjectView<'a> {
     /// The files and directories that the guest has got, by their paths in the plan.
     first: HashMap<String, StepFile>,
     top: PathBuf,
+    again: Option<SecondRun<'a>>,
 }
 
-impl GuestView for ProjectView {
+impl GuestView for ProjectView<'_> {
     fn hides(&self, path: &str) -> bool {
         // Any other entry that the guest lacks is new.
         let real = self.top.join(path);
@@ -53,6 +55,11 @@ impl GuestView for ProjectView {
         None
     }
 
+    fn plan_again(&self) -> anyhow::Result<Option<WritePlan>> {
+        let Some(again) = &self.again else { return Ok(None) };
+        again.changes(|changes| plan_of(&Vec::from_iter(changes), &self.top).ok())
+    }
+
     fn is_interrupted(&self) -> bool {
         interrupts::is_raised()
     }
@@ -62,7 +69,7 @@ impl GuestView for ProjectView {
 pub struct CheckedChanges<'a> {
     target: TargetDirectory,
     plan: WritePlan,
-    view: ProjectView,
+    view: ProjectView<'a>,
     contents: NewContents<'a>,
     /// A note on the directories that the guest has removed, and that stay.
     spared: Option<String>,
@@ -74,11 +81,13 @@ impl<'a> CheckedChanges<'a> {
         run: &FinishedExec<'a>,
         args: &ExecArgs,
         records: &PlanRecords,
+        again: SecondRun<'a>,
     ) -> anyhow::Result<Option<Self>> {
         let allowed = allowed_changes(run, &args.hidden_patterns()?).map_err(refused)?;
         let Some(mut checked) = Self::planned(&allowed, run, records)? else {
             return Ok(None);
         };
+        checked.view.again = Some(again);
         // A refusal must not replace the pack of an earlier command.
         if args.out.is_some() {
             checked.target.handles().check(&mut checked.plan, &checked.view).map_err(refused)?;
@@ -258,7 +267,7 @@ fn common_directory<'a>(changes: &[&GuestChange<'a>]) -> Option<&'a Path> {
     above.find(|top| changes.iter().all(|change| change.mount.real.starts_with(top)))
 }
 
-impl ProjectView {
+impl ProjectView<'_> {
     fn new(run: &FinishedExec<'_>, top: &Path) -> Self {
         let mut first = HashMap::new();
         for (guest, entry) in run.first {
@@ -268,7 +277,7 @@ impl ProjectView {
                 first.insert(path.clone(), StepFile { path, bytes, blake3, modified_unix_ms: 0 });
             }
         }
-        Self { first, top: top.to_owned() }
+        Self { first, top: top.to_owned(), again: None }
     }
 }
 

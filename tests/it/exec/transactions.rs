@@ -2,7 +2,7 @@
 //! kills and the edits.
 
 use std::fs;
-use std::io::Read as _;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Stdio};
 
@@ -25,6 +25,40 @@ fn an_interrupt_during_the_diff_writes_nothing() {
         kill_process(Pid::from_child(&child), signal).unwrap();
         assert_eq!(child.wait().unwrap().code(), Some(130));
         assert!(files_in(&here.path("p")) == before);
+    }
+}
+
+/// The second command begins first, and waits for its input until the other one has ended.
+#[test]
+fn equal_commands_at_once_have_the_effect_of_two_or_refuse() {
+    for (steps, code) in [
+        ("cat a; write a formatted", 0),
+        ("write a built; mkdir e; write e/new built", 0),
+        ("cat a; write a formatted; remove b", 0),
+        ("append a x", 125),
+        ("append new x", 125),
+        ("cat a; write a formatted; append b x", 125),
+        ("rename a c; rename b a", 125),
+    ] {
+        let [here, in_turn] = [(); 2].map(|()| Workplace::new());
+        for place in [&here, &in_turn] {
+            place.file("p/a", "a");
+            place.file("p/b", "b");
+        }
+        here.file("late.wat", tool(&format!("{steps}; out ready; copy")));
+        let mut late = here.command("exec --dir p::. --write late.wat".split(' '));
+        late.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let mut late = late.spawn().unwrap();
+        let mut printed = BufReader::new(late.stdout.take().unwrap());
+        printed.skip_until(b'y').unwrap();
+        assert_eq!(exec(&here, "--dir p::. --write", steps).code, 0, "{steps}");
+        late.stdin.take().unwrap().write_all(b"input").unwrap();
+        assert_eq!(std::io::read_to_string(printed).unwrap(), "input", "{steps}");
+        assert_eq!(late.wait().unwrap().code(), Some(code), "{steps}");
+        for _ in 0..if code == 0 { 2 } else { 1 } {
+            exec(&in_turn, "--dir p::. --write", steps);
+        }
+        assert_eq!(files_in(&here.path("p")), files_in(&in_turn.path("p")), "{steps}");
     }
 }
 
