@@ -14,7 +14,8 @@ mod table;
 use std::collections::{BTreeMap, HashSet};
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
-use std::{io, iter};
+use std::time::Duration;
+use std::{io, iter, thread};
 
 use compute_base::digest::Digest;
 use compute_base::private_file;
@@ -39,8 +40,11 @@ use self::table::ProofTable;
 use self::usage::PROOFS;
 use super::earnings::Earnings;
 
-/// Most proofs that one batch inserts.
+/// Most proofs that one batch inserts or removes.
 const BATCH_PROOFS_MAX: usize = 256;
+
+/// Time between two batches of a long removal. The lock is not fair to those who wait for it.
+const PAUSE_FOR_WRITERS: Duration = Duration::from_millis(1);
 
 /// Proofs with their sequence numbers. Each is read when it is asked for.
 pub trait NumberedProofs: Iterator<Item = Result<(u64, SliceProof), StorageError>> {}
@@ -260,11 +264,15 @@ impl ProofStore {
     /// Removes all of a tenant, also from the files.
     pub(super) fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
         let token = token_of(tenant);
-        self.database.write(|records| {
-            let own =
-                PROOFS.sequences(records, token, u64::MAX, KeyOrder::Ascending, usize::MAX)?;
-            own.into_iter().try_for_each(|sequence| table::remove(records, sequence))
-        })?;
+        let remove_some = |records: &mut Transaction<ProofTable>| {
+            let order = KeyOrder::Ascending;
+            let own = PROOFS.sequences(records, token, u64::MAX, order, BATCH_PROOFS_MAX)?;
+            own.iter().try_for_each(|sequence| table::remove(records, *sequence))?;
+            Ok(own.len())
+        };
+        while self.database.write(remove_some)? == BATCH_PROOFS_MAX {
+            thread::sleep(PAUSE_FOR_WRITERS);
+        }
         self.database.purge()
     }
 

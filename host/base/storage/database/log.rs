@@ -36,6 +36,9 @@ const CHANGES_BYTES_MAX: usize = 16 << 10;
 /// Bytes per write of a new log.
 const WRITE_BYTES: usize = 256 << 10;
 
+/// Bytes per sync of a new log. A longer sync would delay those of other files.
+const SYNC_BYTES: u64 = 4 << 20;
+
 /// The start of the names of files that no later process needs.
 pub const TEMPORARY: &str = ".tmp";
 
@@ -175,6 +178,8 @@ pub struct NewLog {
     file: NamedTempFile,
     database: PathBuf,
     generation: u64,
+    bytes: u64,
+    /// The records with which it has begun.
     pub contents: RecordSum,
 }
 
@@ -201,19 +206,37 @@ impl NewLog {
             batch.insert(key, value);
             let frames = frames_of(&batch, generation, bytes, bytes);
             watch.during(|| writer.write_all(&frames))?;
+            if bytes % SYNC_BYTES + frames.len() as u64 >= SYNC_BYTES {
+                watch.during(|| file.as_file().sync_data())?;
+            }
             bytes += frames.len() as u64;
         }
         watch.during(|| writer.into_inner()?.sync_all())?;
-        Ok(Self { file, database: database.to_owned(), generation, contents })
+        Ok(Self { file, database: database.to_owned(), generation, bytes, contents })
+    }
+
+    /// Adds the batches of `log` from `offset` on, and gives each to `each`.
+    pub fn extend(
+        &mut self,
+        log: &BatchLog,
+        offset: u64,
+        mut each: impl FnMut(&WriteBatch) -> io::Result<()>,
+    ) -> io::Result<()> {
+        log.read_from(offset, |batch| {
+            let frames = frames_of(batch, self.generation, self.bytes, self.bytes);
+            self.file.as_file().write_all_at(&frames, self.bytes)?;
+            self.bytes += frames.len() as u64;
+            each(batch)
+        })?;
+        self.file.as_file().sync_data()
     }
 
     /// Makes this the newest log, and removes the others.
     pub fn install(self) -> io::Result<BatchLog> {
-        let Self { file, database, generation, .. } = self;
+        let Self { file, database, generation, bytes, .. } = self;
         let file = file.persist(BatchLog::path(&database, generation))?;
         private_file::sync_directory(&database)?;
         remove_leftovers(&database, generation)?;
-        let bytes = file.metadata()?.len();
         Ok(BatchLog { file: file.into(), generation, bytes, synced: bytes })
     }
 }

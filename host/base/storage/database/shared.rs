@@ -10,12 +10,15 @@ mod blocks;
 mod tree;
 mod tree_index;
 mod confirmed;
+mod compaction;
 
 use std::fs::File;
 use std::io;
 use std::ops::{Deref, Range};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
@@ -24,10 +27,10 @@ pub use self::tree::{KeyOrder, RecordTree};
 use super::batch::WriteBatch;
 use super::files::{DatabaseFiles, unused_path};
 use super::migration::{self, FormerLayout};
-use super::recovery::{self, LOSS_KEY, Recovered};
-use super::{Database, is_log_sparse, of_store, warn_of_loss};
+use super::recovery::{LOSS_KEY, Recovered};
+use super::{Database, of_store, warn_of_loss};
 use crate::storage::health::{DiskWatch, FirstFailure, StoreHealth};
-use crate::storage::{StorageError, reserve, warn};
+use crate::storage::{StorageError, reserve};
 use crate::{file_lock, pause, private_file};
 
 /// The first bytes of the keys of derived records, which are in the index alone.
@@ -41,7 +44,7 @@ const UNINDEXED_BYTES_MAX: u64 = 1 << 20;
 type UnusableDatabase = (PathBuf, &'static str);
 
 /// The rules of a store for its records.
-pub trait RecordSchema: Sized {
+pub trait RecordSchema: Sized + Send + 'static {
     const FORMER: FormerLayout;
 
     /// The consequence of a lost batch, in words for the operator.
@@ -58,10 +61,12 @@ pub trait RecordSchema: Sized {
 pub struct SharedDatabase<S: RecordSchema> {
     path: PathBuf,
     /// The records of the last read or write.
-    known: Mutex<Option<ConfirmedRecords<S>>>,
+    known: Arc<Mutex<Option<ConfirmedRecords<S>>>>,
     failure: FirstFailure,
     /// The length of the log at the last failed compaction.
-    postponed_at: AtomicU64,
+    postponed_at: Arc<AtomicU64>,
+    /// The thread of the last compaction.
+    compaction: Mutex<Option<JoinHandle<()>>>,
     watch: DiskWatch,
     rebuilds: AtomicU64,
 }
@@ -76,14 +81,7 @@ impl<S: RecordSchema> SharedDatabase<S> {
     /// Opens, migrates or creates the database in the directory `path`. A database that is beyond
     /// repair, or too old, is moved aside and replaced.
     pub fn open(path: &Path) -> Result<(Self, Option<UnusableDatabase>), StorageError> {
-        let database = Self {
-            path: path.to_owned(),
-            known: Mutex::default(),
-            failure: FirstFailure::default(),
-            postponed_at: AtomicU64::new(0),
-            watch: DiskWatch::default(),
-            rebuilds: AtomicU64::new(0),
-        };
+        let database = Self::at(path);
         if let Some(parent) = path.parent().filter(|it| !it.as_os_str().is_empty() && !it.exists())
         {
             private_file::make_directory(parent).map_err(of_store(path))?;
@@ -97,6 +95,18 @@ impl<S: RecordSchema> SharedDatabase<S> {
         let aside = unused_path(path, label);
         DatabaseFiles(path).rename(&aside)?;
         database.prepare().map(|()| (database, Some((aside, finding))))
+    }
+
+    fn at(path: &Path) -> Self {
+        Self {
+            path: path.to_owned(),
+            known: Arc::default(),
+            failure: FirstFailure::default(),
+            postponed_at: Arc::default(),
+            compaction: Mutex::default(),
+            watch: DiskWatch::default(),
+            rebuilds: AtomicU64::new(0),
+        }
     }
 
     /// Fails if the log of the database at `path` is damaged, or has a loss that is not accepted.
@@ -134,7 +144,7 @@ impl<S: RecordSchema> SharedDatabase<S> {
         let _lock = self.lock()?;
         self.check()?;
         let (changed, result) = self.begin(change).map_err(|error| self.failure.record(error))?;
-        self.compact_if_sparse(self.commit(changed)?);
+        self.compact_if_sparse(&self.commit(changed)?);
         Ok(result)
     }
 
@@ -144,15 +154,6 @@ impl<S: RecordSchema> SharedDatabase<S> {
         // This spares the rebuild after a kill. The recovery deals with any error.
         let _ = self.catch_up();
         self.recover().map(drop)
-    }
-
-    /// Rewrites both copies, so that no removed record stays in them.
-    pub fn purge(&self) -> Result<(), StorageError> {
-        let _lock = self.lock()?;
-        self.compact(self.recover()?).map_err(|cause| {
-            let why = format!("it cannot be rewritten, and still has removed records: {cause}");
-            of_store(&self.path)(io::Error::new(cause.kind(), why))
-        })
     }
 
     /// Lets a failed database take writes again. Returns whether it had failed.
@@ -300,45 +301,14 @@ impl<S: RecordSchema> SharedDatabase<S> {
         records.index.write()?;
         self.confirm(records)
     }
-
-    fn compact_if_sparse(&self, records: ConfirmedRecords<S>) {
-        let end = records.end();
-        let compacted = if is_log_sparse(end, self.postponed_at.load(Ordering::Relaxed)) {
-            let compacted = self.compact(records);
-            self.postponed_at
-                .store(if compacted.is_ok() { 0 } else { end.bytes }, Ordering::Relaxed);
-            compacted
-        } else if records.index.is_sparse() {
-            records.index.compact(&self.path, end)
-        } else {
-            return;
-        };
-        // The batch is durable. The disk may lack only the space for a second file, or the copy has
-        // met damage. If the recovery fails, the next write reports that.
-        if let Err(error) = compacted {
-            warn(format_args!("cannot compact `{}` now: {error}", self.path.display()));
-            let _ = self.recover();
-        }
-    }
-
-    fn compact(&self, mut records: ConfirmedRecords<S>) -> io::Result<()> {
-        let generation = records.log.generation + 1;
-        records.log = recovery::log_of(&self.path, generation, &mut records.index)?;
-        self.publish(&mut records)?;
-        let end = records.end();
-        records.index.compact(&self.path, end)?;
-        // An open file would keep its space.
-        *self.known.lock() = None;
-        Ok(())
-    }
 }
 
 impl<S: RecordSchema> Drop for SharedDatabase<S> {
     /// Gives the last batches their second copy, unless another process is at work.
     fn drop(&mut self) {
-        if self.known.get_mut().as_ref().is_some_and(|known| known.unindexed_bytes() > 0)
-            && let Ok(Some(_lock)) = file_lock::try_hold(&self.lock_path())
-        {
+        drop(self.compaction.get_mut().take().map(JoinHandle::join));
+        let is_behind = self.known.lock().as_ref().is_some_and(|it| it.unindexed_bytes() > 0);
+        if is_behind && let Ok(Some(_lock)) = file_lock::try_hold(&self.lock_path()) {
             self.update_index();
         }
     }

@@ -8,6 +8,7 @@ use proptest::prelude::*;
 use proptest::sample::Index;
 
 use super::super::end::EndFile;
+use super::super::recovery;
 use super::super::tests::{Records, flip, place, write_former_index};
 use super::*;
 
@@ -163,6 +164,32 @@ fn no_write_comes_between_a_read_and_its_change() {
     assert_eq!(records(&open(&path))[&b"k"[..]][0], 200);
     let index_bytes = path.join("index/tree").metadata().unwrap().len();
     assert!(!path.join("log-1").exists() && index_bytes < 2 << 20, "both copies are compacted");
+}
+
+#[test]
+fn a_compaction_loses_no_write_that_comes_meanwhile() {
+    let (_directory, path) = place();
+    let [writer, other] = [open(&path), open(&path)];
+    put(&writer, 0..3_000, Some(&[7; 300]));
+    let mut model = records(&writer);
+    let mut writes_during_purges = 0;
+    for purger in [&writer, &other, &writer] {
+        std::thread::scope(|scope| {
+            let purge = scope.spawn(|| purger.purge().unwrap());
+            while !purge.is_finished() {
+                let is_copying = path.join("index/tree.new").exists();
+                let number = model.len() as u16;
+                put(&writer, number..number + 1, Some(b"new"));
+                model.insert(key(number), b"new".into());
+                writes_during_purges += u32::from(is_copying);
+            }
+        });
+        assert!(records(&other) == model);
+    }
+    assert!(writes_during_purges > 3, "a write waits for the whole compaction");
+    assert_eq!([&writer, &other].map(|handle| handle.health().rebuilds), [0, 0]);
+    fs::remove_dir_all(path.join("index")).unwrap();
+    assert!(records(&open(&path)) == model, "the log has the same records");
 }
 
 #[test]

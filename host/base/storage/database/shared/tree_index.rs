@@ -140,23 +140,16 @@ impl<S: RecordSchema> TreeIndex<S> {
         self.file_bytes > 2 * self.copied_bytes + SLACK_BYTES
     }
 
-    /// Replaces the file by a copy with only the current blocks.
-    pub fn compact(mut self, database: &Path, end: LogEnd) -> io::Result<()> {
-        // After a failure, the next attempt waits until the file has doubled again.
-        self.copied_bytes = self.file_bytes;
-        self.publish(end)?;
-        let path = path_in(database).with_extension("new");
-        let write_copy = || {
-            let mut copy = Self::empty(&path)?;
-            let RecordTree { root, blocks } = self.tree;
-            let (root, bytes) = copy.tree.blocks.append(copy.file_bytes, root, Some(&blocks))?;
-            copy.root = Some(root);
-            copy.file_bytes = bytes;
-            copy.copied_bytes = bytes;
-            copy.publish(end)?;
-            fs::rename(&path, path_in(database))
-        };
-        write_copy().inspect_err(|_| drop(fs::remove_file(&path)))
+    /// Returns a copy with only the current blocks, in a file that no reader opens yet.
+    pub fn copy(&self, database: &Path) -> io::Result<Self> {
+        let mut copy = Self::empty(&path_of_copy(database))?;
+        let RecordTree { root, blocks } = self.tree.clone();
+        let (root, bytes) = copy.tree.blocks.append(copy.file_bytes, root, Some(&blocks))?;
+        copy.tree.root = copy.tree.blocks.node(&root)?;
+        // Otherwise the file system would write it during the rename, which needs the lock.
+        copy.tree.blocks.file.sync_data()?;
+        let contents = self.contents;
+        Ok(Self { contents, root: Some(root), file_bytes: bytes, copied_bytes: bytes, ..copy })
     }
 
     fn empty(path: &Path) -> io::Result<Self> {
@@ -219,6 +212,10 @@ impl<S> Clone for TreeIndex<S> {
     }
 }
 
-fn path_in(database: &Path) -> PathBuf {
+pub fn path_in(database: &Path) -> PathBuf {
     database.join("index/tree")
+}
+
+pub fn path_of_copy(database: &Path) -> PathBuf {
+    path_in(database).with_extension("new")
 }
