@@ -93,6 +93,8 @@ pub struct SandboxConfig {
     pub isolation: Isolation,
     /// Most bytes that waiting processes keep for their next runs.
     pub kept_bytes_max: Option<u64>,
+    /// Most bytes that the long runs of a server use together.
+    pub running_bytes_max: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -259,6 +261,8 @@ impl Config {
         within("limits", "memory_bytes", self.limits.memory_bytes, Limits::MEMORY_BYTES_MAX)?;
         let kept = self.sandbox.kept_bytes_max.unwrap_or(1);
         within("sandbox", "kept_bytes_max", kept, i64_max)?;
+        let running = self.sandbox.running_bytes_max.unwrap_or(1);
+        within("sandbox", "running_bytes_max", running, i64_max)?;
         within("results", "entries_max", self.results.entries_max, i64_max)?;
         within("results", "bytes_max", self.results.bytes_max, i64_max)?;
         within("store", "proofs_max", self.store.proofs_max, i64_max)?;
@@ -367,7 +371,7 @@ impl Config {
         let machine = Capacity::of_this_machine();
         Capacity {
             jobs: jobs.or(self.compute.jobs).unwrap_or(machine.jobs),
-            spare_jobs: 0,
+            is_shared: false,
             results_max: self.results.entries_max,
             results_bytes_max: self.results.bytes_max,
         }

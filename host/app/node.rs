@@ -35,7 +35,7 @@ use compute_prices::SharedBoard;
 use compute_runner::batch::{AssetStores, BatchRunner};
 use compute_runner::defaults::RunDefaults;
 use compute_runner::{Capacity, Earnings, ProofStore, ThreadsError, WorkloadRunner};
-use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::isolation::{Isolation, PoolLimits, WorkerPool};
 use compute_sandbox::{Compiler, Sandbox, SandboxError, THIS_PROGRAM};
 use compute_tasks::disputes::DisputeJudge;
 use compute_tasks::handlers::{HandlerStore, NodeUsers};
@@ -229,7 +229,7 @@ impl LockedDataDir {
         let signer = signer(&keyring)?;
         let sandbox = Arc::new(Sandbox::new(capacity.guests().saturating_add(auditors))?);
         // The user of a command waits for its code, and nobody else does.
-        let threads = if capacity.spare_jobs > 0 { 1 } else { capacity.jobs };
+        let threads = if capacity.is_shared { 1 } else { capacity.jobs };
         let compiler =
             Compiler::child(THIS_PROGRAM, sandbox.settings_digest()).with_threads(threads);
         let reserve = Reserve::new(directory.disks(), config.store.reserve_bytes);
@@ -247,9 +247,14 @@ impl LockedDataDir {
         }
         if config.sandbox.isolation != Isolation::None {
             let settings = sandbox.settings_digest();
+            let limits = PoolLimits {
+                cores: capacity.jobs,
+                idle_max: capacity.runs_max().max(PoolLimits::DEFAULT.idle_max),
+                kept_bytes_max: config.sandbox.kept_bytes_max.unwrap_or(u64::MAX),
+                running_bytes_max: config.sandbox.running_bytes_max.unwrap_or(u64::MAX),
+            };
             let workers = WorkerPool::new(THIS_PROGRAM, settings, config.sandbox.isolation);
-            let workers = workers.with_threads(capacity.jobs).with_snapshots(snapshots);
-            let workers = workers.keeping(config.sandbox.kept_bytes_max.unwrap_or(u64::MAX));
+            let workers = workers.within(limits).with_snapshots(snapshots);
             modules = modules.with_workers(Arc::new(workers));
             // A CPU without a baseline compiler is no error.
             if let Some(reason) = recompile

@@ -26,6 +26,11 @@ const FILES_OF_BODIES_MAX: u64 = 4_096;
 /// One in this many files is reserved for the memory images of modules in memory.
 const FILES_PER_PROGRAM: u64 = 8;
 
+/// With this many files, one worker may run and one may be idle. Each has two of them.
+const FILES_PER_WORKER: u64 = 32;
+/// Most workers that run, and most that are idle, on a system with enough files and memory.
+const WORKERS_MAX: u64 = 1_024;
+
 /// Threads for blocking work: stores, hashing and the disk. Other threads are counted one by one.
 pub const THREADS_RESERVED: usize = 16;
 
@@ -61,12 +66,18 @@ pub const fn programs_max(files_max: u64) -> u64 {
     files_max / FILES_PER_PROGRAM
 }
 
-/// Returns how many connections leave enough files for the stores and the modules.
+/// Returns how many workers may run, and how many more may be idle.
+pub fn workers_max(files_max: u64) -> u64 {
+    (files_max / FILES_PER_WORKER).min(WORKERS_MAX)
+}
+
+/// Returns how many connections leave enough files for the stores, the modules and the workers.
 pub fn connections_max(files_max: u64) -> Result<u64, ProcessError> {
     if files_max < FILES_MIN {
         return Err(ProcessError::Files { found: files_max });
     }
-    let available = files_max - FILES_RESERVED - programs_max(files_max);
+    let available =
+        files_max - FILES_RESERVED - programs_max(files_max) - 4 * workers_max(files_max);
     Ok(available - (available / 2).min(FILES_OF_BODIES_MAX))
 }
 
@@ -196,11 +207,9 @@ mod tests {
     fn connections_leave_files_for_everything_else() {
         for files in [FILES_MIN, 256, 1_024, 4_096, 20_000, 1 << 20, u64::MAX] {
             let connections = connections_max(files).unwrap();
+            let reserved = programs_max(files) + 4 * workers_max(files);
             let held = connections + connections.min(FILES_OF_BODIES_MAX);
-            assert!(
-                connections > 0 && held + programs_max(files) <= files - FILES_RESERVED,
-                "{files}"
-            );
+            assert!(connections > 0 && held + reserved <= files - FILES_RESERVED, "{files}");
         }
         assert!(
             connections_max(20_000).unwrap() >= 12_000,

@@ -13,9 +13,18 @@ use crate::shares::{Owner, Shares};
 /// A number of permits, and the queue of callers that wait for one.
 pub struct FairSemaphore<K: Owner>(Arc<SemaphoreShared<K>>);
 
+/// The number of permits, and who may have them.
+#[derive(Clone, Copy, Debug)]
+pub enum PermitRule {
+    /// For work that ends soon. All owners share `permits`, and `spare` more are for owners that
+    /// hold none.
+    Shared { permits: usize, spare: usize },
+    /// Each owner has `permits` of its own, until `total` are in use.
+    PerOwner { permits: usize, total: usize },
+}
+
 struct SemaphoreShared<K: Owner> {
-    permits: usize,
-    spare: usize,
+    rule: PermitRule,
     state: Mutex<SemaphoreState<K>>,
 }
 
@@ -58,17 +67,20 @@ impl<K: Owner> Clone for FairSemaphore<K> {
 }
 
 impl<K: Owner + Send + 'static> FairSemaphore<K> {
-    /// Creates a semaphore. `permits` are for the next caller of any owner. `spare` additional ones
-    /// are for an owner that holds none, so that it need not wait until others finish. At most
-    /// `waiting_max` callers can wait, by the rule of [`Shares`].
+    /// Creates a semaphore with [`PermitRule::Shared`].
     pub fn new(permits: usize, spare: usize, waiting_max: u64) -> Self {
+        Self::with_rule(PermitRule::Shared { permits, spare }, waiting_max)
+    }
+
+    /// At most `waiting_max` callers can wait, by the rule of [`Shares`].
+    pub fn with_rule(rule: PermitRule, waiting_max: u64) -> Self {
         let state = SemaphoreState {
             in_use: 0,
             held: HashMap::new(),
             waiting: RoundRobin::default(),
             queued: Shares::new(waiting_max),
         };
-        Self(Arc::new(SemaphoreShared { permits, spare, state: Mutex::new(state) }))
+        Self(Arc::new(SemaphoreShared { rule, state: Mutex::new(state) }))
     }
 
     /// Waits for a permit. A caller that drops the future leaves the queue.
@@ -136,8 +148,13 @@ impl<K: Owner> SemaphoreShared<K> {
 
     /// Returns whether a permit would be free for `owner` if it were next.
     fn is_free_for(&self, state: &SemaphoreState<K>, owner: &K) -> bool {
-        state.in_use < self.permits
-            || (state.in_use < self.permits + self.spare && !state.held.contains_key(owner))
+        let held = state.held.get(owner).copied().unwrap_or(0);
+        match self.rule {
+            PermitRule::Shared { permits, spare } => {
+                state.in_use < permits + if held == 0 { spare } else { 0 }
+            }
+            PermitRule::PerOwner { permits, total } => held < permits && state.in_use < total,
+        }
     }
 
     fn grant(self: &Arc<Self>, state: &mut SemaphoreState<K>, owner: &K) -> Permit<K> {

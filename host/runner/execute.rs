@@ -135,6 +135,9 @@ impl RunnerCore {
         let CallerLink { control, listener, finished } = link;
         let prompt = if source.is_confidential() { None } else { self.prompt(&job, &mut slice) };
         let run = || {
+            let is_here = self.modules.workers().is_none() || is_reference(&spec.workload.digest());
+            let place = is_here.then(|| self.places.acquire_blocking(&options.tenant));
+            let _place = place.transpose().map_err(|_| RunError::Busy)?;
             let mut invocation = invocation_of(request, Box::new(slice));
             invocation.world.random_key = Some(job.digest());
             self.run_guest(request, Invocation { control, listener, ..invocation })

@@ -103,6 +103,8 @@ struct RunnerCore {
     active: ActiveRuns,
     /// Fair queue in front of the threads.
     permits: FairSemaphore<Tenant>,
+    /// The places for guests that run in this process.
+    places: FairSemaphore<Tenant>,
     threads: SliceThreads,
     capacity: Capacity,
     dispatch: OnceLock<DispatchThreads>,
@@ -130,6 +132,7 @@ impl WorkloadRunner {
         capacity: Capacity,
     ) -> Result<Self, ThreadsError> {
         let jobs = capacity.jobs.max(1);
+        let (guests, runs_max) = (capacity.guests() as usize, capacity.runs_max());
         // One weight bounds both numbers: each result counts at least its share of the entries.
         let share = (capacity.results_bytes_max / capacity.results_max.max(1)).max(1);
         let weight = move |_: &ResultKey, result: &Arc<RunResult>| {
@@ -154,8 +157,9 @@ impl WorkloadRunner {
             writer: ProofWriter::start(),
             hash_threads: HashThreads::new(jobs.min(cores())),
             active: ActiveRuns::default(),
-            permits: FairSemaphore::new(jobs, capacity.spare_jobs, WAITING_MAX),
-            threads: SliceThreads::start(capacity.guests())?,
+            permits: FairSemaphore::with_rule(capacity.permits(runs_max), WAITING_MAX),
+            places: FairSemaphore::with_rule(capacity.permits(guests), WAITING_MAX),
+            threads: SliceThreads::start(guests, runs_max)?,
             capacity,
             dispatch: OnceLock::new(),
             backlogs: Backlogs::default(),
@@ -253,7 +257,7 @@ impl WorkloadRunner {
         self.0.active.gas_granted()
     }
 
-    /// Returns the active runs: at most as many as jobs and spare jobs.
+    /// Returns the active runs: at most [`Capacity::runs_max`].
     pub fn running(&self) -> Vec<ActiveRun> {
         self.0.active.running()
     }
@@ -317,10 +321,13 @@ impl WorkloadRunner {
         self.0.store.iter().flat_map(move |store| store.newest(tenant, before))
     }
 
-    /// Removes all results of a tenant, from the store and from memory.
+    /// Removes all results of a tenant, from the store, from memory and from its workers.
     pub fn forget(&self, tenant: &Tenant) -> Result<(), StorageError> {
         let own = self.0.results.iter().filter(|(key, _)| key.0 == *tenant);
         own.for_each(|(key, _)| self.0.results.invalidate(&*key));
+        if let Some(workers) = self.0.modules.workers() {
+            workers.end_idle_of(tenant.token().unwrap_or_default());
+        }
         self.0.store.iter().try_for_each(|store| store.forget(tenant))
     }
 

@@ -4,13 +4,12 @@
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{Builder, sleep};
 use std::time::Duration;
 
 use compute_base::process::{ProcessError, check_threads};
 use compute_sandbox::{GUEST_STACK_BYTES, Priority, SandboxError, enter_guest_pool, had_long_run};
-use crossbeam_channel::{Receiver, Sender, bounded, unbounded};
+use crossbeam_channel::{Receiver, RecvTimeoutError, Sender, bounded, unbounded};
 use parking_lot::Mutex;
 
 type SliceWork = Box<dyn FnOnce() + Send>;
@@ -19,11 +18,19 @@ type SliceWork = Box<dyn FnOnce() + Send>;
 pub struct SliceThreads {
     /// Queue of work. The callers bound its length.
     work: Sender<SliceWork>,
+    place: ThreadPlace,
+    /// Whether the keeper starts the threads, because they must not inherit a low priority.
+    has_keeper: bool,
+}
+
+struct ThreadCounts {
+    /// Threads that run or are about to start.
+    threads: usize,
+    /// So many of them stay without work.
+    kept: usize,
+    max: usize,
     /// Pieces of work that wait or are in progress.
-    unfinished: Arc<AtomicUsize>,
-    /// Places whose threads have not started yet, and their total number.
-    unfilled: Mutex<Vec<ThreadPlace>>,
-    places: usize,
+    unfinished: usize,
 }
 
 /// The reason why the threads cannot start.
@@ -41,51 +48,47 @@ const FILE_THREADS: usize = 4;
 /// Wait after a failure to start a thread in place of one that has ended.
 const RESTART_WAIT: Duration = Duration::from_secs(1);
 
+/// Time without work after which a further thread ends.
+const IDLE_TIME: Duration = Duration::from_secs(10);
+
 impl SliceThreads {
-    /// Starts `count` threads. A command starts most of them when there is work for them: it often
-    /// has one slice.
-    pub fn start(count: u32) -> Result<Self, ThreadsError> {
-        let places = count as usize;
+    /// Starts `kept` threads, and up to `max` while there is work for them. A command starts most
+    /// of them only then: it often has one slice.
+    pub fn start(kept: usize, max: usize) -> Result<Self, ThreadsError> {
         // No owner: each piece of work holds a permit, which has an owner.
         let (work, waiting) = unbounded();
-        let (left, free) = unbounded();
-        let unfinished = Arc::default();
-        let place = ThreadPlace { waiting, left, unfinished: Arc::clone(&unfinished) };
-        let unfilled = Mutex::new(vec![place; places]);
-        let threads = Self { work, unfinished, unfilled, places };
+        let (vacant, free) = unbounded();
         // The threads of a command keep their priority.
-        let is_command = Priority::current() == Priority::Command;
-        let at_once = if is_command { places.min(1) } else { places };
-        let started = (0..at_once).try_for_each(|_| threads.fill_place());
+        let has_keeper = Priority::current() != Priority::Command;
+        let threads = if has_keeper { kept } else { kept.min(1) };
+        let counts = Arc::new(Mutex::new(ThreadCounts { threads, kept, max, unfinished: 0 }));
+        let place = ThreadPlace { waiting, vacant, counts };
+        let started = (0..threads).try_for_each(|_| place.clone().fill());
         // The system allows the other threads, too, and those that read and write files.
-        check_threads(threads.unfilled.lock().len() + FILE_THREADS)?;
+        check_threads(kept - threads + FILE_THREADS)?;
         started.map_err(SandboxError::Thread)?;
-        if !is_command {
+        if has_keeper {
             let keeper = Builder::new().name("slices-keeper".to_owned());
             keeper.spawn(move || keep_filled(&free)).map_err(SandboxError::Thread)?;
         }
-        Ok(threads)
+        Ok(Self { work, place, has_keeper })
     }
 
     /// Queues `work`, and returns at once.
     pub fn submit(&self, work: impl FnOnce() + Send + 'static) {
-        let unfinished = self.unfinished.fetch_add(1, Ordering::Relaxed) + 1;
-        // Sending cannot fail while the threads live, and they live as long as `self`.
+        let mut counts = self.place.counts.lock();
+        counts.unfinished += 1;
+        let needs_thread = counts.threads < counts.unfinished.min(counts.max);
+        counts.threads += usize::from(needs_thread);
+        drop(counts);
+        // Sending cannot fail, because `self` has a receiver.
         let _ = self.work.send(Box::new(work));
-        if unfinished > self.places - self.unfilled.lock().len() {
+        if needs_thread && self.has_keeper {
+            drop(self.place.vacant.send(self.place.clone()));
+        } else if needs_thread && self.place.clone().fill().is_err() {
             // Without another thread, those that there are do the work.
-            let _ = self.fill_place();
+            self.place.counts.lock().threads -= 1;
         }
-    }
-
-    /// Starts another thread, if there is a place for it.
-    fn fill_place(&self) -> io::Result<()> {
-        let mut unfilled = self.unfilled.lock();
-        if let Some(place) = unfilled.last() {
-            place.clone().fill()?;
-            unfilled.pop();
-        }
-        Ok(())
     }
 }
 
@@ -93,9 +96,9 @@ impl SliceThreads {
 #[derive(Clone)]
 struct ThreadPlace {
     waiting: Receiver<SliceWork>,
-    /// Takes the place of a thread that ends although there may be more work.
-    left: Sender<Self>,
-    unfinished: Arc<AtomicUsize>,
+    /// Gives the keeper a place that needs a thread.
+    vacant: Sender<Self>,
+    counts: Arc<Mutex<ThreadCounts>>,
 }
 
 impl ThreadPlace {
@@ -115,14 +118,29 @@ impl ThreadPlace {
 
     fn work(self) {
         enter_guest_pool();
-        while let Ok(work) = self.waiting.recv() {
+        while let Some(work) = self.next_work() {
             // The panic hook has reported a panic, and the caller notices it because no result
             // arrives.
             let _ = catch_unwind(AssertUnwindSafe(work));
-            self.unfinished.fetch_sub(1, Ordering::Relaxed);
+            self.counts.lock().unfinished -= 1;
             // The priority stays low, so another thread takes the place, if somebody starts one.
-            if had_long_run() && self.left.send(self.clone()).is_ok() {
+            if had_long_run() && self.vacant.send(self.clone()).is_ok() {
                 return;
+            }
+        }
+    }
+
+    /// Returns `None` if the thread is no longer needed.
+    fn next_work(&self) -> Option<SliceWork> {
+        loop {
+            match self.waiting.recv_timeout(IDLE_TIME) {
+                Err(RecvTimeoutError::Timeout) => {}
+                received => return received.ok(),
+            }
+            let mut counts = self.counts.lock();
+            if counts.threads > counts.kept.max(counts.unfinished) {
+                counts.threads -= 1;
+                return None;
             }
         }
     }
@@ -141,7 +159,7 @@ fn keep_filled(free: &Receiver<ThreadPlace>) {
 #[cfg(test)]
 mod tests {
     use std::sync::Barrier;
-    use std::sync::atomic::AtomicU64;
+    use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
     use std::sync::mpsc::channel;
 
     use super::*;
@@ -153,7 +171,7 @@ mod tests {
 
     #[test]
     fn a_panic_ends_no_thread() {
-        let threads = SliceThreads::start(2).unwrap();
+        let threads = SliceThreads::start(2, 2).unwrap();
         let (now, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
         let mut done = Vec::new();
         for i in 0..200 {
@@ -174,8 +192,8 @@ mod tests {
 
     #[test]
     fn a_command_starts_threads_when_there_is_work() {
-        let threads = Priority::Command.during(|| SliceThreads::start(3)).unwrap();
-        let missing = || threads.unfilled.lock().len();
+        let threads = Priority::Command.during(|| SliceThreads::start(3, 3)).unwrap();
+        let missing = || 3 - threads.place.counts.lock().threads;
         let (done, is_done) = channel();
         let run_at_once = |count: usize| {
             let all = Arc::new(Barrier::new(count));
@@ -208,7 +226,7 @@ mod tests {
         let program = sandbox.compile(&module).unwrap();
         let nice = || rustix::process::getpriority_process(None).unwrap();
         let own = nice();
-        let threads = SliceThreads::start(1).unwrap();
+        let threads = SliceThreads::start(1, 1).unwrap();
         let of_a_run = |is_long: bool| {
             let (sender, receiver) = channel();
             let (sandbox, program) = (sandbox.clone(), program.clone());

@@ -3,12 +3,22 @@
 use std::fs;
 use std::path::Path;
 
+use rustix::process::Pid;
+
 const CGROUPS: &str = "/sys/fs/cgroup";
 
 /// Returns the available memory in bytes: that of the machine, or less if a control group of this
 /// process has a limit. If the system does not say it, returns 0.
 pub fn available_memory() -> u64 {
     available(|path| fs::read_to_string(path).ok())
+}
+
+/// Returns the resident bytes of a process, without those of files; 0 if it has ended.
+pub fn private_memory(process: Pid) -> u64 {
+    let path = format!("/proc/{}/statm", process.as_raw_nonzero());
+    let text = fs::read_to_string(path).unwrap_or_default();
+    let pages = |field| text.split(' ').nth(field).and_then(|it| it.parse().ok()).unwrap_or(0_u64);
+    pages(1).saturating_sub(pages(2)) * rustix::param::page_size() as u64
 }
 
 /// Computes the available memory from the files that `read` returns.

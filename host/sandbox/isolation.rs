@@ -13,6 +13,7 @@
 //! 4. The worker waits for the next run of the same module and tenant, or is replaced. Meanwhile it
 //!    can keep the state after the guest's start functions (`snapshot`). If that took long, further
 //!    workers begin with the same state (`preparation`).
+//! 5. In a server, long runs take turns on the cores that short ones leave (`turns`).
 //!
 //! A worker has one run at a time. Under load, half of the time that workers cost goes to switches
 //! between processes, and several runs at once would need fewer. But a long run would then delay
@@ -27,13 +28,15 @@ mod from_host;
 mod worker;
 mod feed;
 mod preparation;
+mod turns;
 mod watch;
 mod host;
 mod starter;
+mod idle;
 mod pool;
 
 pub use self::code_file::CodeFile;
-pub use self::pool::{Isolation, PoolCounts, WorkerPool};
+pub use self::pool::{Isolation, PoolCounts, PoolLimits, WorkerPool};
 pub use self::worker::serve_runs;
 pub use self::zygote::{COMMAND, serve_copies};
 pub use crate::snapshot::SnapshotStore;

@@ -18,7 +18,7 @@ mod resubmit;
 
 use std::sync::{Arc, OnceLock};
 
-use compute_base::semaphore::FairSemaphore;
+use compute_base::semaphore::{FairSemaphore, PermitRule};
 use compute_base::shares::Pool;
 use compute_base::storage::Reserve;
 use compute_base::time::Clock;
@@ -45,9 +45,7 @@ pub struct QueueCapacity {
     pub entries_max: u64,
     pub bytes_max: u64,
     /// Tasks that run at once.
-    pub active_max: usize,
-    /// Additional ones, each for a tenant that runs none.
-    pub spare: usize,
+    pub active: PermitRule,
     /// Most additional ones for the cores of a cluster.
     pub cluster_max: usize,
 }
@@ -126,7 +124,7 @@ impl<K: TaskKind> Queue<K> {
             reserve: OnceLock::new(),
             state: Mutex::new(state),
             // No wait list (0 places): waiting tasks have their own fair queue.
-            permits: FairSemaphore::new(capacity.active_max, capacity.spare, 0),
+            permits: FairSemaphore::with_rule(capacity.active, 0),
             cluster_permits: FairSemaphore::new(capacity.cluster_max, 0, 0),
             new_work: Notify::new(),
             accepting: Default::default(),

@@ -9,6 +9,7 @@ mod kind;
 use std::path::Path;
 use std::sync::Arc;
 
+use compute_base::semaphore::PermitRule;
 use compute_base::time::Clock;
 use compute_jobs::job::Tenant;
 use compute_runner::WorkloadRunner;
@@ -30,10 +31,10 @@ pub struct Settings {
     pub quota: QueueLimits,
     /// Maximum bytes of a slice.
     pub slice_bytes_max: u64,
-    /// Number of guests that the runner runs at once.
+    /// Number of guests that the runner runs at once for one tenant.
     pub jobs: usize,
-    /// Additional guests for tenants that run nothing.
-    pub spare_jobs: usize,
+    /// The same for all tenants together, if that is more.
+    pub runs_max: usize,
     pub clock: Clock,
 }
 
@@ -49,11 +50,11 @@ impl SliceQueue {
         settings: Settings,
     ) -> Result<Arc<Self>, TaskStoreError> {
         let OpenedTasks { store, waiting } = TaskStore::open(directory, settings.quota)?;
+        let permits = settings.jobs.max(1).saturating_mul(ACTIVE_PER_JOB);
         let capacity = QueueCapacity {
             entries_max: settings.quota.entries_max,
             bytes_max: settings.quota.bytes_max,
-            active_max: settings.jobs.max(1).saturating_mul(ACTIVE_PER_JOB),
-            spare: settings.spare_jobs,
+            active: PermitRule::PerOwner { permits, total: settings.runs_max.max(permits) },
             // `JobBacklog::cluster_jobs` is the limit.
             cluster_max: usize::MAX,
         };

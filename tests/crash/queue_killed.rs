@@ -93,8 +93,7 @@ fn open(directory: &Path) -> (Arc<SliceQueue>, JobSpec) {
     )
     .unwrap();
     let quota = QueueLimits { entries_max: 10 * SLICES, ..QueueLimits::default() };
-    let settings =
-        Settings { quota, slice_bytes_max: 1 << 20, jobs: 2, spare_jobs: 0, clock: || 0 };
+    let settings = Settings { quota, slice_bytes_max: 1 << 20, jobs: 2, runs_max: 2, clock: || 0 };
     (
         SliceQueue::open(&directory.join("accepted"), runner, settings)
             .expect("a store can be opened after a kill"),

@@ -14,7 +14,7 @@ use crate::modules::{digest, text};
 use crate::support::{Workplace, blake3, noise, root, with};
 
 const CAPACITY: Capacity =
-    Capacity { jobs: 2, spare_jobs: 0, results_max: 1000, results_bytes_max: 64 << 20 };
+    Capacity { jobs: 2, is_shared: false, results_max: 1000, results_bytes_max: 64 << 20 };
 
 /// Folders of prebuilt guests.
 const FOLDERS: [&str; 2] = ["guest-workloads", "benches/kernels"];

@@ -30,7 +30,7 @@ const SETTINGS: Settings = Settings {
     },
     slice_bytes_max: 8 << 20,
     jobs: 1,
-    spare_jobs: 0,
+    runs_max: 0,
     clock: || 1_234,
 };
 

@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use crate::support::{Workplace, noise, size, with};
 
 const CAPACITY: Capacity =
-    Capacity { jobs: 2, spare_jobs: 0, results_max: 10_000, results_bytes_max: 64 << 20 };
+    Capacity { jobs: 2, is_shared: false, results_max: 10_000, results_bytes_max: 64 << 20 };
 
 fn runner() -> WorkloadRunner {
     WorkloadRunner::in_memory(CAPACITY).unwrap()

@@ -18,7 +18,7 @@ const OWNERLESS: [&str; 8] = [
 ];
 
 /// Constructors with an owner for each part, or without a limit.
-const OTHERS: [&str; 2] = ["FairSemaphore::new(", "ReadCache::new("];
+const OTHERS: [&str; 3] = ["FairSemaphore::new(", "FairSemaphore::with_rule(", "ReadCache::new("];
 
 /// Start of the comment that gives the reason, within this many lines above the constructor.
 const REASON: &str = "// No owner: ";

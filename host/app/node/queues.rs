@@ -41,7 +41,7 @@ impl Queues {
             quota: config.queue,
             slice_bytes_max: config.serve.slice_bytes_max,
             jobs,
-            spare_jobs: capacity.spare_jobs,
+            runs_max: capacity.runs_max(),
             clock: system_clock,
         };
         let path = |name| directory.state().join(name);

@@ -69,8 +69,9 @@ pub struct DispatchThreads {
 
 impl DispatchThreads {
     pub fn start(capacity: Capacity) -> Result<Self, ThreadsError> {
-        let permits = FairSemaphore::new(capacity.jobs.max(1), capacity.spare_jobs, WAITING_MAX);
-        Ok(Self { permits, threads: SliceThreads::start(capacity.guests())? })
+        let count = capacity.guests() as usize;
+        let permits = FairSemaphore::with_rule(capacity.permits(count), WAITING_MAX);
+        Ok(Self { permits, threads: SliceThreads::start(count, count)? })
     }
 }
 
@@ -119,7 +120,7 @@ impl WorkloadRunner {
 
     /// Creates a runner for audits: it runs one guest at a time, and keeps nothing.
     pub fn auditor(&self) -> Result<Self, ThreadsError> {
-        let capacity = Capacity { jobs: 1, spare_jobs: 0, results_max: 1, results_bytes_max: 1 };
+        let capacity = Capacity { jobs: 1, is_shared: false, results_max: 1, results_bytes_max: 1 };
         let core = &self.0;
         Self::new(core.sandbox.clone(), core.modules.clone(), core.signer.clone(), None, capacity)
     }

@@ -19,6 +19,7 @@ use super::cores::CoreShare;
 use super::feed::{FeedError, InputFeed};
 use super::preparation::CommonSnapshot;
 use super::shared::{SharedMemory, Side};
+use super::turns::CoreTurns;
 use super::watch::{CHECK_EVERY, LOAD_TIME, WatchedStream};
 use super::zygote::{Zygote, ZygoteCopy};
 use crate::digest::Digest;
@@ -145,6 +146,11 @@ impl WorkerProcess {
             Err(HelloError::OtherBuild) => Err(WorkerError::OtherBuild),
             Err(HelloError::Pipe(cause)) => Err(self.process.death(cause)),
         }
+    }
+
+    /// Lets the long runs of this worker take turns with those of others.
+    pub fn take_turns(&mut self, turns: Arc<CoreTurns>, tenant: Arc<str>) {
+        self.channel.stream().turns = Some((turns, tenant));
     }
 
     /// Ends the process. Its memory is freed when `self` is dropped.

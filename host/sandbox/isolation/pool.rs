@@ -1,22 +1,21 @@
 //! Pool of workers: keeps spare new ones, and decides who gets a used one.
 
 use std::collections::HashMap;
-use std::io;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::Builder;
 use std::time::{Duration, Instant};
 
-use crossbeam_channel::{RecvTimeoutError, Sender, unbounded};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use super::code_file::CodeFile;
 use super::cores::CoreShare;
 use super::host::WorkerProcess;
+use super::idle::IdleWorkers;
 use super::preparation::{COSTLY_BYTES, PreparationRole, Preparations, WorkerKey};
 use super::starter::Starter;
+use super::turns::CoreTurns;
 use super::watch::CHECK_EVERY;
 use crate::available::available_memory;
 use crate::digest::Digest;
@@ -40,20 +39,31 @@ pub enum Isolation {
     None,
 }
 
-/// Most workers that wait for another run of their module, unless the machine has more cores.
-const IDLE_MAX: u64 = 8;
+/// The share of the machine that a pool may use.
+#[derive(Clone, Copy, Debug)]
+pub struct PoolLimits {
+    /// Most threads of a run, and most long runs of a server that have a core at once.
+    pub cores: usize,
+    /// Most workers that wait for another run, unless the machine has more cores.
+    pub idle_max: usize,
+    /// Most bytes of assets and prepared guests that these keep.
+    pub kept_bytes_max: u64,
+    /// Most bytes that the long runs of a server use together.
+    pub running_bytes_max: u64,
+}
 
-/// Bytes that waiting workers may always keep for their next runs: assets and snapshots. They may
-/// keep more, as long as the system still has as much available memory.
-const IDLE_BYTES: u64 = 1 << 30;
+impl PoolLimits {
+    /// All cores, and the memory that the system has available.
+    pub const DEFAULT: Self = Self {
+        cores: usize::MAX,
+        idle_max: 8,
+        kept_bytes_max: u64::MAX,
+        running_bytes_max: u64::MAX,
+    };
+}
 
 /// Memory of a guest from which a snapshot is taken only if the system has twice as much available.
 const SNAPSHOT_BYTES: u64 = 512 << 20;
-
-/// Longest time that a worker waits for another run. After [`AWAKE_TIME`] it is stopped, because a
-/// guest that has escaped could use the CPU meanwhile. A worker without a snapshot ends then.
-const IDLE_TIME_MAX: Duration = Duration::from_secs(60 * 60);
-const AWAKE_TIME: Duration = Duration::from_secs(10);
 
 /// Limit on worker deaths. A module with this many deaths within [`DEATHS_TIME`] is refused until
 /// one of them is older than that.
@@ -65,92 +75,16 @@ pub struct WorkerPool {
     program: PathBuf,
     settings: Digest,
     isolation: Isolation,
-    /// Maximum bytes that waiting workers keep, also if the system has more.
-    kept_bytes_max: u64,
-    idle: Arc<Mutex<Vec<IdleWorker>>>,
+    idle: Arc<IdleWorkers>,
+    turns: Arc<CoreTurns>,
     preparations: Preparations,
     snapshots: Option<Arc<dyn SnapshotStore>>,
     /// Recent deaths by tenant and module.
     deaths: Mutex<HashMap<WorkerKey, Vec<Instant>>>,
     starter: OnceLock<Starter>,
-    reaper: OnceLock<Sender<WorkerProcess>>,
     share: CoreShare,
     died: AtomicU64,
     restored: AtomicU64,
-}
-
-struct IdleWorker {
-    key: WorkerKey,
-    process: WorkerProcess,
-    since: Instant,
-}
-
-/// An amount of something limited that an idle worker holds.
-type HeldAmount = fn(&IdleWorker) -> u64;
-
-/// The thread that waits for the end of killed workers, and ends those that are idle for too long.
-/// To free the memory of a worker takes the system some time.
-fn start_reaper(
-    idle: Arc<Mutex<Vec<IdleWorker>>>,
-    kept_bytes_max: u64,
-) -> io::Result<Sender<WorkerProcess>> {
-    // No owner: the channel holds killed workers, of which there are no more than there were runs.
-    let (killed, waiting) = unbounded();
-    Builder::new().name("worker-reaper".to_owned()).spawn(move || {
-        loop {
-            match waiting.recv_timeout(AWAKE_TIME / 4) {
-                Ok(worker) => drop::<WorkerProcess>(worker),
-                Err(RecvTimeoutError::Timeout) => {}
-                Err(RecvTimeoutError::Disconnected) => return,
-            }
-            let mut idle = idle.lock();
-            let is_expired = |worker: &mut IdleWorker| worker.expires();
-            let mut ended: Vec<IdleWorker> = idle.extract_if(.., is_expired).collect();
-            ended.extend(surplus(&mut idle, kept_bytes_max));
-            drop(idle);
-            drop(ended);
-        }
-    })?;
-    Ok(killed)
-}
-
-impl IdleWorker {
-    /// Returns whether the worker has waited for too long. One that keeps a snapshot waits longer,
-    /// and is stopped meanwhile.
-    fn expires(&mut self) -> bool {
-        let time = self.since.elapsed();
-        if time <= AWAKE_TIME {
-            return false;
-        }
-        self.process.snapshot().is_none() || time > IDLE_TIME_MAX || !self.process.stop()
-    }
-}
-
-/// Removes the workers above a limit that were idle longest, of the tenant that holds most. So a
-/// tenant with many workers does not end those of others.
-fn surplus(idle: &mut Vec<IdleWorker>, kept_bytes_max: u64) -> Vec<IdleWorker> {
-    let cores = compute_primitives::cores::cores() as u64;
-    let kept_bytes: HeldAmount =
-        |worker| worker.process.kept_bytes() + worker.process.prefix_bytes();
-    let kept: u64 = idle.iter().map(kept_bytes).sum();
-    let bytes_max = if kept > IDLE_BYTES { idle_bytes_max(kept, available_memory()) } else { kept };
-    let bytes_max = bytes_max.min(kept_bytes_max);
-    let mut surplus = Vec::new();
-    for (max, amount) in [(IDLE_MAX.max(cores), (|_| 1) as HeldAmount), (bytes_max, kept_bytes)] {
-        while idle.iter().map(amount).sum::<u64>() > max {
-            let held: Vec<(&str, u64)> =
-                idle.iter().map(|worker| (&*worker.key.0, amount(worker))).collect();
-            let Some(at) = oldest_of_largest(&held) else { break };
-            surplus.push(idle.remove(at));
-        }
-    }
-    surplus
-}
-
-/// Returns how much idle workers may keep that keep `kept` bytes now: as much as they then leave
-/// available.
-fn idle_bytes_max(kept: u64, available: u64) -> u64 {
-    (kept.saturating_add(available) / 2).max(IDLE_BYTES)
 }
 
 /// Number of workers.
@@ -172,40 +106,34 @@ impl WorkerPool {
     /// `settings` are those of [`Sandbox::settings_digest`](crate::Sandbox::settings_digest). The
     /// first worker starts with the first run.
     pub fn new(program: impl Into<PathBuf>, settings: Digest, isolation: Isolation) -> Self {
+        let (idle, turns) = places_within(PoolLimits::DEFAULT);
         Self {
             program: program.into(),
             settings,
             isolation,
-            kept_bytes_max: u64::MAX,
-            idle: Arc::default(),
+            idle,
+            turns,
             preparations: Preparations::default(),
             snapshots: None,
             deaths: Mutex::default(),
             starter: OnceLock::new(),
-            reaper: OnceLock::new(),
             share: CoreShare::new(usize::MAX),
             died: AtomicU64::new(0),
             restored: AtomicU64::new(0),
         }
     }
 
-    /// Sets the most bytes of assets and prepared guests that waiting workers keep. By default they
-    /// keep as much as the system has available besides them.
+    /// Sets other limits than [`PoolLimits::DEFAULT`].
     #[must_use]
-    pub fn keeping(self, bytes_max: u64) -> Self {
-        Self { kept_bytes_max: bytes_max, ..self }
+    pub fn within(self, limits: PoolLimits) -> Self {
+        let (idle, turns) = places_within(limits);
+        Self { idle, turns, share: CoreShare::new(limits.cores), ..self }
     }
 
     /// Sets the store for the snapshots of the owner's jobs that have a large root tree.
     #[must_use]
     pub fn with_snapshots(self, store: Arc<dyn SnapshotStore>) -> Self {
         Self { snapshots: Some(store), ..self }
-    }
-
-    /// Sets the most threads of a run. By default, a run with a large model may use all cores.
-    #[must_use]
-    pub fn with_threads(self, threads: usize) -> Self {
-        Self { share: CoreShare::new(threads), ..self }
     }
 
     /// Starts some workers, so that a run finds one that is ready. Each one that is taken is
@@ -239,10 +167,15 @@ impl WorkerPool {
     pub fn counts(&self) -> PoolCounts {
         PoolCounts {
             running: self.share.running.load(Ordering::Relaxed),
-            idle: self.idle.lock().len() as u64,
+            idle: self.idle.count() as u64,
             died: self.died.load(Ordering::Relaxed),
             restored: self.restored.load(Ordering::Relaxed),
         }
+    }
+
+    /// Ends the idle workers of a tenant, which may have its last inputs in memory.
+    pub fn end_idle_of(&self, tenant: &str) {
+        self.idle.end_all_of(tenant);
     }
 
     /// Runs the module `digest`, whose native code is `code`, in a worker.
@@ -276,9 +209,9 @@ impl WorkerPool {
             self.record_death(&key, error);
         }
         if is_reusable && self.isolation == Isolation::Tenant {
-            self.keep(IdleWorker { key, process, since: Instant::now() });
+            self.idle.keep(key, process);
         } else {
-            self.retire(process);
+            self.idle.retire(process);
         }
         result
     }
@@ -331,6 +264,9 @@ impl WorkerPool {
             starter.take()?
         };
         process.load(code, &self.settings, key.3, common, mapped)?;
+        if key.3 == Priority::Background {
+            process.take_turns(self.turns.clone(), key.0.clone());
+        }
         Ok(process)
     }
 
@@ -350,46 +286,14 @@ impl WorkerPool {
         snapshot: Option<&SnapshotKey>,
         mapped: &MappedFiles,
     ) -> Option<WorkerProcess> {
-        let mut idle = self.idle.lock();
-        let fits = |worker: &IdleWorker| {
-            worker.key == *key
-                && worker.process.snapshot() == snapshot
-                && worker.process.mapped.can_replace(mapped)
-        };
-        while let Some(at) = idle.iter().rposition(fits) {
-            let mut process = idle.remove(at).process;
-            if process.is_alive() && process.go_on() {
-                return Some(process);
-            }
-        }
-        None
-    }
-
-    /// Keeps a worker for another run.
-    fn keep(&self, worker: IdleWorker) {
-        let mut idle = self.idle.lock();
-        idle.push(worker);
-        let surplus = surplus(&mut idle, self.kept_bytes_max);
-        drop(idle);
-        surplus.into_iter().for_each(|worker| self.retire(worker.process));
-    }
-
-    /// Kills a worker.
-    fn retire(&self, mut process: WorkerProcess) {
-        process.kill();
-        if let Some(reaper) = self.reaper.get() {
-            // The thread lives as long as this sender.
-            let _ = reaper.send(process);
-        }
+        self.idle.take(key, |it| it.snapshot() == snapshot && it.mapped.can_replace(mapped))
     }
 
     fn starter(&self) -> Result<&Starter, WorkerError> {
         if let Some(starter) = self.starter.get() {
             return Ok(starter);
         }
-        let reaper =
-            start_reaper(self.idle.clone(), self.kept_bytes_max).map_err(WorkerError::Resources)?;
-        self.reaper.get_or_init(|| reaper);
+        self.idle.start_reaper().map_err(WorkerError::Resources)?;
         let starter = Starter::new(self.program.clone()).map_err(WorkerError::Resources)?;
         // If another thread was quicker, this starter ends.
         Ok(self.starter.get_or_init(|| starter))
@@ -412,14 +316,11 @@ impl WorkerPool {
     }
 }
 
-/// Returns the first holder that holds anything, of the tenant that holds most. `held` has the
-/// tenant and the amount of each holder.
-fn oldest_of_largest(held: &[(&str, u64)]) -> Option<usize> {
-    let sum_of = |tenant: &str| {
-        held.iter().filter(|(other, _)| *other == tenant).map(|(_, amount)| amount).sum::<u64>()
-    };
-    let most = held.iter().map(|(tenant, _)| sum_of(tenant)).max()?;
-    held.iter().position(|(tenant, amount)| *amount > 0 && sum_of(tenant) == most)
+fn places_within(limits: PoolLimits) -> (Arc<IdleWorkers>, Arc<CoreTurns>) {
+    let cores = compute_primitives::cores::cores();
+    let idle = IdleWorkers::new(limits.idle_max.max(cores), limits.kept_bytes_max);
+    let turns = CoreTurns::new(limits.cores.min(cores), limits.running_bytes_max, idle.clone());
+    (idle, turns)
 }
 
 struct RunningGuard<'a>(&'a AtomicU64);
@@ -434,31 +335,5 @@ impl<'a> RunningGuard<'a> {
 impl Drop for RunningGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn idle_workers_keep_no_more_than_they_leave() {
-        let gib = 1 << 30;
-        assert_eq!(idle_bytes_max(2 * gib, 10 * gib), 6 * gib);
-        assert_eq!(idle_bytes_max(6 * gib, 2 * gib), 4 * gib, "others need the memory now");
-        assert_eq!(idle_bytes_max(2 * gib, 0), gib);
-    }
-
-    #[test]
-    fn the_tenant_that_holds_most_loses_its_oldest() {
-        for (held, at) in [
-            (&[("a", 1), ("b", 1), ("b", 1)][..], Some(1)),
-            (&[("a", 500), ("b", 0), ("b", 300), ("b", 300)], Some(2)),
-            (&[("a", 700), ("b", 300), ("b", 300)], Some(0)),
-            (&[("a", 0)], None),
-            (&[], None),
-        ] {
-            assert_eq!(oldest_of_largest(held), at, "{held:?}");
-        }
     }
 }

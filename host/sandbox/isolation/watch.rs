@@ -6,11 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use rustix::process::Pid;
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::cores::CoreShare;
 use super::preparation::CommonSnapshot;
 use super::shared::SharedMemory;
+use super::turns::{CoreTurn, CoreTurns, TurnStatus};
+use crate::available::private_memory;
 use crate::error::SandboxError;
 use crate::priority::{Priority, lower_long_worker, lower_worker};
 use crate::snapshot::SNAPSHOT_BYTES_MAX;
@@ -20,7 +22,7 @@ use compute_world::gas_meter::RunControl;
 /// Interval between the host's checks of a run.
 pub const CHECK_EVERY: Duration = Duration::from_millis(5);
 
-/// Time after which a run counts as long.
+/// CPU time after which a run counts as long, and the length of its turns on a core.
 const LONG_TIME: Duration = Duration::from_millis(10);
 
 /// Time that a worker has to end a run after its cancellation. Then it is killed. After the run's
@@ -38,8 +40,9 @@ pub struct WatchedStream {
     group: Pid,
     /// Gas that the worker had granted to all its runs when the host last checked.
     gas_seen: u64,
-    priority: Priority,
     share: CoreShare,
+    /// The turns that the long runs of a server take, and the tenant of this worker.
+    pub turns: Option<(Arc<CoreTurns>, Arc<str>)>,
     /// Whether a run in the background took longer than [`LONG_TIME`]. The worker has a lower
     /// priority since then.
     pub is_slow: bool,
@@ -52,7 +55,10 @@ pub struct Watch {
     is_run: bool,
     /// Gas that the run may still be granted. More is a lie of the worker.
     gas_left: u64,
-    started: Instant,
+    /// The place of a long run among the others.
+    turn: Option<CoreTurn>,
+    /// The start of the present turn, or of a short run.
+    turn_start: Instant,
     /// The common snapshot that other runs may wait for.
     preparing: Option<Arc<CommonSnapshot>>,
     watchdog: Watchdog,
@@ -78,7 +84,8 @@ impl Watch {
             control,
             is_run: true,
             gas_left: gas_max,
-            started: now,
+            turn: None,
+            turn_start: now,
             preparing: None,
             watchdog: Watchdog::new(worker, timeout.map(cpu_time)),
             check_at: now + GRACE,
@@ -96,8 +103,8 @@ impl WatchedStream {
         group: Pid,
         share: CoreShare,
     ) -> Self {
-        let (priority, watch) = (Priority::Command, Watch::of_loading(group));
-        Self { socket, shared, group, gas_seen: 0, priority, share, is_slow: false, watch }
+        let watch = Watch::of_loading(group);
+        Self { socket, shared, group, gas_seen: 0, share, turns: None, is_slow: false, watch }
     }
 
     /// Begins to watch the worker while it loads its module.
@@ -129,18 +136,18 @@ impl WatchedStream {
         self.report_preparation();
         // If the run has failed before, another one prepares the snapshot.
         self.watch.preparing = None;
+        self.watch.turn = None;
     }
 
     /// Sets the priority of the worker. Only a privileged process could raise it again.
-    pub fn set_priority(&mut self, priority: Priority) {
-        self.priority = priority;
+    pub fn set_priority(&self, priority: Priority) {
         if priority == Priority::Background {
             lower_worker(self.group);
         }
     }
 
     /// Reports the progress of a run, passes on its cancellation and its share of the cores, and
-    /// lowers the priority of a long run.
+    /// lets a long run wait for its turn.
     ///
     /// # Errors
     ///
@@ -151,13 +158,14 @@ impl WatchedStream {
         if self.watch.is_run {
             self.shared.numbers().threads.store(self.share.threads(), Ordering::Relaxed);
         }
+        if self.watch.is_run && self.watch.turn_start.elapsed() >= LONG_TIME {
+            self.take_turns().map_err(|error| {
+                self.watch.error = Some(error);
+                io::ErrorKind::TimedOut
+            })?;
+        }
         let now = Instant::now();
         let watch = &mut self.watch;
-        let is_background = self.priority == Priority::Background;
-        if is_background && watch.is_run && !self.is_slow && now >= watch.started + LONG_TIME {
-            self.is_slow = true;
-            lower_long_worker(self.group);
-        }
         if watch.kill_at.is_none() && watch.control.is_cancelled.load(Ordering::Relaxed) {
             watch.kill_at = Some(now + GRACE);
             self.shared.numbers().cancelled.store(1, Ordering::Relaxed);
@@ -177,6 +185,37 @@ impl WatchedStream {
             }
         }
         Ok(())
+    }
+
+    /// Ends the turn of a long run, and returns when it has the next one. The worker is stopped
+    /// meanwhile, so that time counts toward no timeout. After an error, it must be killed.
+    fn take_turns(&mut self) -> Result<(), SandboxError> {
+        let Some((turns, tenant)) = &self.turns else { return Ok(()) };
+        let (watch, now) = (&mut self.watch, Instant::now());
+        let turn = match &mut watch.turn {
+            Some(turn) => {
+                turn.pass(now - watch.turn_start, private_memory(self.group), now);
+                turn
+            }
+            None if watch.watchdog.used() < LONG_TIME => return Ok(()),
+            none => none.insert(turns.join(tenant.clone(), now)),
+        };
+        if !std::mem::replace(&mut self.is_slow, true) {
+            lower_long_worker(self.group);
+        }
+        if turn.status() == TurnStatus::Waiting {
+            let _ = kill_process(self.group, Signal::STOP);
+            // A cancelled run goes on for a moment, to end with its log.
+            while turn.status() == TurnStatus::Waiting
+                && !watch.control.is_cancelled.load(Ordering::Relaxed)
+            {
+                std::thread::park_timeout(GRACE);
+            }
+            let _ = kill_process(self.group, Signal::CONT);
+            watch.watchdog.skip_to_now();
+        }
+        watch.turn_start = Instant::now();
+        if turn.status() == TurnStatus::Refused { Err(SandboxError::HostMemory) } else { Ok(()) }
     }
 
     /// Tells the runs that wait for a common snapshot when it is there.

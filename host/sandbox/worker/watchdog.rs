@@ -32,6 +32,8 @@ pub enum Timeout {
 /// The watchdog of one process.
 pub struct Watchdog {
     process: Pid,
+    /// Its CPU time when the watch began.
+    used_before: Duration,
     last_check: Instant,
     progress: Progress,
 }
@@ -39,8 +41,14 @@ pub struct Watchdog {
 impl Watchdog {
     /// Begins to watch `process`, which may use `time` from now on.
     pub fn new(process: Pid, time: Option<Duration>) -> Self {
-        let progress = Progress::new(time, cpu_time(process).unwrap_or_default());
-        Self { process, last_check: Instant::now(), progress }
+        let used_before = cpu_time(process).unwrap_or_default();
+        let progress = Progress::new(time, used_before);
+        Self { process, used_before, last_check: Instant::now(), progress }
+    }
+
+    /// Returns the CPU time that the process has used under this watch.
+    pub fn used(&self) -> Duration {
+        cpu_time(self.process).unwrap_or_default().saturating_sub(self.used_before)
     }
 
     /// Sets another time after which the process hangs.

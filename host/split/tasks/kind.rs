@@ -17,6 +17,7 @@ use super::task::{PartsOutcome, PartsResult, PartsTask};
 use crate::driver::{PartEvent, ResultTooLarge};
 use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
+use compute_base::semaphore::PermitRule;
 use compute_base::storage::{StagedFile, StorageError};
 use compute_base::tenant::Tenant;
 use compute_base::time::system_clock;
@@ -34,10 +35,11 @@ use compute_tasks::queue::{
 };
 use compute_tasks::runs::{ListedEnd, ListedKind, TaskFile};
 
-/// Tasks that run at once: while one is in its last step, the parts of the next keep all cores
-/// busy. Each spare one is for a token that has none running.
+/// Tasks of one token that run at once: while one is in its last step, the parts of the next keep
+/// all cores busy.
 const TASKS_AT_ONCE: usize = 2;
-const TASKS_SPARE: usize = 8;
+/// The same for all tokens together. Each task has several files open.
+const TASKS_OF_ALL: usize = 20;
 /// Most further tasks in a cluster. They are few, because each may have parts for all its cores.
 const CLUSTER_TASKS_MAX: usize = 6;
 
@@ -148,8 +150,7 @@ impl<W: PartsWork> PartsKind<W> {
         let capacity = QueueCapacity {
             entries_max: quota.entries_max,
             bytes_max: quota.bytes_max,
-            active_max: TASKS_AT_ONCE,
-            spare: TASKS_SPARE,
+            active: PermitRule::PerOwner { permits: TASKS_AT_ONCE, total: TASKS_OF_ALL },
             cluster_max: CLUSTER_TASKS_MAX,
         };
         let parts_ahead = jobs.saturating_mul(PARTS_FOR_JOB).min(PARTS_AHEAD_MAX);

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use compute_sandbox::digest::{Digest, HashThreads};
-use compute_sandbox::isolation::{Isolation, WorkerPool};
+use compute_sandbox::isolation::{Isolation, PoolLimits, WorkerPool};
 use compute_sandbox::limits::Limits;
 use compute_sandbox::mapped::{MAPPED_BYTES_MIN, map_users, read_whole};
 use compute_sandbox::{Asset, Input, InputError, Invocation, Program, Sandbox, SandboxError};
@@ -106,8 +106,8 @@ fn two_workers_map_one_file_and_cannot_write_to_it() {
 #[test]
 fn a_mapped_file_counts_as_kept_only_once_it_is_an_orphan() {
     let sandbox = Sandbox::new(1).unwrap();
-    let pool =
-        WorkerPool::new(plain_node(), sandbox.settings_digest(), Isolation::Tenant).keeping(1_000);
+    let pool = WorkerPool::new(plain_node(), sandbox.settings_digest(), Isolation::Tenant)
+        .within(PoolLimits { kept_bytes_max: 1_000, ..PoolLimits::DEFAULT });
     let lab = Lab { sandbox, pool: Arc::new(pool) };
     let [_, program] = lab.programs(TAIL);
     let ((_named, named), (_copied, copied)) = (weights(b"name"), weights(b"copy"));

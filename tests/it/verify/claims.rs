@@ -184,7 +184,7 @@ async fn a_proof_is_verified_by_the_rules_of_its_world() {
     let here = Workplace::new();
     here.file("slice", "a slice");
     here.file("module.wat", OPENS_NULL);
-    let capacity = Capacity { jobs: 1, spare_jobs: 0, results_max: 1, results_bytes_max: 1 };
+    let capacity = Capacity { jobs: 1, is_shared: false, results_max: 1, results_bytes_max: 1 };
     let runner = WorkloadRunner::in_memory(capacity).unwrap();
     for (version, outcome) in
         [(WorldVersion::V3, Outcome::Failed(44)), (WorldVersion::V4, Outcome::Done)]
