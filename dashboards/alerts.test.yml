@@ -9,11 +9,10 @@ tests:
       - {series: 'up{job="node", instance="a"}', values: 1x1000}
       - {series: 'node_store_ready{instance="a", store="disk"}', values: 1x1000}
       - {series: 'node_host_failures_total{instance="a", code="store"}', values: 3x1000}
-      - {series: 'node_module_info{instance="a", module="5f", name="words"}', values: 1x1000}
       # A tenth of the runs fail.
-      - series: 'node_module_runs_total{instance="a", module="5f", result="done"}'
+      - series: 'node_module_runs_total{instance="a", name="words", token="t", result="done"}'
         values: 0+9x1000
-      - series: 'node_module_runs_total{instance="a", module="5f", result="failed"}'
+      - series: 'node_module_runs_total{instance="a", name="words", token="t", result="failed"}'
         values: 0+1x1000
       - {series: 'node_disk_free_bytes{instance="a", directory="state"}', values: 9e11x1000}
       - {series: 'node_disk_reserved_bytes{instance="a", directory="state"}', values: 7e7x1000}
@@ -66,10 +65,9 @@ tests:
     interval: 1m
     input_series:
       - {series: 'node_host_failures_total{instance="a", code="worker_failed"}', values: 0x10 1x100}
-      - {series: 'node_module_info{instance="a", module="5f", name="words"}', values: 1x100}
-      - series: 'node_module_runs_total{instance="a", module="5f", result="done"}'
+      - series: 'node_module_runs_total{instance="a", name="words", token="t", result="done"}'
         values: 0+1x100
-      - series: 'node_module_runs_total{instance="a", module="5f", result="failed"}'
+      - series: 'node_module_runs_total{instance="a", name="words", token="t", result="failed"}'
         values: 0+3x100
     alert_rule_test:
       - eval_time: 12m
@@ -84,9 +82,9 @@ tests:
       - eval_time: 40m
         alertname: NodeGuestsFail
         exp_alerts:
-          - exp_labels: {severity: info, instance: a, module: 5f, name: words}
+          - exp_labels: {severity: info, instance: a, name: words, token: t}
             exp_annotations:
-              summary: Most runs of the module words fail on a.
+              summary: Most runs of the module words of t fail on a.
               remedy: >-
                 `compute-node list --failed` shows the reasons. Tell the owner of the
                 module.

@@ -39,16 +39,13 @@ groups:
       - alert: NodeGuestsFail
         # More than ten runs in half an hour, and more than half of all.
         expr: >-
-          (
           increase(node_module_runs_total{result="failed"}[30m])
           > ignoring (result) increase(node_module_runs_total{result="done"}[30m])
           > 10
-          )
-          * on (instance, module) group_left (name) node_module_info
         for: 5m
         labels: {severity: info}
         annotations:
-          summary: Most runs of the module {{ $labels.name }} fail on {{ $labels.instance }}.
+          summary: Most runs of the module {{ $labels.name }} of {{ $labels.token }} fail on {{ $labels.instance }}.
           remedy: >-
             `compute-node list --failed` shows the reasons. Tell the owner of the module.
 

@@ -96,7 +96,7 @@ impl AppState {
         let counts = metrics.clone();
         let (modules, limit) = (node.runner.modules().clone(), LineLimit::default());
         node.runner.observe(move |observation| {
-            counts.slices.slice(observation);
+            counts.slices.slice(observation, &modules);
             log_failed_guest(&limit, &modules, observation);
         });
         let counts = metrics.clone();
@@ -119,6 +119,7 @@ impl AppState {
         let receiver = courier.clone();
         let guard: Arc<RotationGuard> = Arc::new(move |rotate| receiver.rotate_key(rotate));
         let slices = node.slices(&queues, pools.clone(), stopping);
+        slices.record_calls();
         Self {
             models: ModelService { models: node.models, slices: slices.clone() },
             agents: AgentService::new(slices.clone(), node.runtimes.clone()),

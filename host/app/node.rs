@@ -40,6 +40,7 @@ use compute_sandbox::{Compiler, Sandbox, SandboxError, THIS_PROGRAM};
 use compute_tasks::disputes::DisputeJudge;
 use compute_tasks::handlers::{HandlerStore, NodeUsers};
 use compute_tasks::queue::TaskStoreError;
+use compute_tasks::recordings::RecordingStore;
 use compute_tasks::service::SliceService;
 use tokio::sync::watch;
 
@@ -58,6 +59,7 @@ pub struct Node {
     pub models: Arc<Models>,
     pub runtimes: Arc<Runtimes>,
     handlers: Arc<HandlerStore>,
+    recordings: Arc<RecordingStore>,
     _lock: Option<File>,
 }
 
@@ -148,6 +150,7 @@ impl Node {
             stored_assets,
             uploaded_assets: Arc::default(),
             handlers: self.handlers.clone(),
+            recordings: self.recordings.clone(),
             queue: queues.slices.clone(),
             runs: queues.runs(),
             defaults,
@@ -242,6 +245,7 @@ impl LockedDataDir {
         let snapshots = Arc::new(code.for_snapshots());
         let modules = Modules::new(sandbox.clone(), compiler, config.gate).with_jobs(capacity.jobs);
         let mut modules = modules.with_store(stored).with_code(code);
+        modules.token_limits().replace(config.token_limits());
         if proofs.is_some() {
             modules = modules.with_parts(directory.proof_parts().with_reserve(reserve.clone()));
         }
@@ -274,6 +278,7 @@ impl LockedDataDir {
             runner.set_output_cache(directory.outputs(&config), reserve.clone());
         }
         let runtimes = Arc::new(Runtimes::in_state(&directory.state()));
+        let recordings = Arc::new(RecordingStore::in_state(&directory.state(), reserve.clone()));
         Ok(Node {
             config,
             keyring,
@@ -283,6 +288,7 @@ impl LockedDataDir {
             models,
             runtimes,
             handlers,
+            recordings,
             _lock: lock,
         })
     }

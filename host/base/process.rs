@@ -26,8 +26,8 @@ const FILES_OF_BODIES_MAX: u64 = 4_096;
 /// One in this many files is reserved for the memory images of modules in memory.
 const FILES_PER_PROGRAM: u64 = 8;
 
-/// With this many files, one worker may run and one may be idle. Each has two of them.
-const FILES_PER_WORKER: u64 = 32;
+/// For so many files of the limit, one worker may run and one may be idle. Each has two files.
+const FILES_PER_WORKER: u64 = 64;
 /// Most workers that run, and most that are idle, on a system with enough files and memory.
 const WORKERS_MAX: u64 = 1_024;
 

@@ -9,10 +9,11 @@ use clap::Args;
 
 use crate::guest::{self, NamedModule};
 use crate::print_error;
+use compute_jobs::modules::library::may_need_driver;
 use compute_remote::Session;
 use compute_rerun::{GuestReader, NamedGuest};
 use compute_sandbox::format_of;
-use compute_sandbox::library::{DRIVER_SIGNS, LinkOrder, NotLinked, UsualDriver, linked_function};
+use compute_sandbox::library::{LinkOrder, NotLinked, UsualDriver, linked_function};
 
 #[derive(Args, Clone, Default)]
 pub struct DriverArgs {
@@ -62,10 +63,9 @@ impl DriverArgs {
         })
     }
 
-    /// Returns whether a module may need a driver. Only the confined linker parses it.
+    /// Returns whether a module may need a driver.
     pub fn may_apply_to(&self, module: &[u8]) -> bool {
-        let has = |sign: &&str| memchr::memmem::find(module, sign.as_bytes()).is_some();
-        self.driver.is_some() || DRIVER_SIGNS.iter().any(has)
+        self.driver.is_some() || may_need_driver(module)
     }
 
     /// Returns a library with its driver, or `None` for any other module.

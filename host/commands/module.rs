@@ -5,6 +5,8 @@ mod source;
 mod history;
 mod add;
 mod get;
+mod recording;
+mod trial;
 
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -15,6 +17,7 @@ use serde_json::{Value, json};
 
 use self::add::{add, check};
 use self::get::GetArgs;
+use self::recording::{CallsArgs, RecordArgs};
 use super::driver::DriverArgs;
 use super::handler::{self, FormerOwners, HandlerArgs};
 use super::waiting::while_showing;
@@ -29,7 +32,7 @@ use compute_interface::table::Heading::{Number, Text};
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::note_missing_node;
 use compute_jobs::modules::commands::{
-    ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, RemoveStoredModule,
+    ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, PruneBuilds, RemoveStoredModule,
 };
 use compute_jobs::modules::{ModuleKey, ModuleName, ModuleRecord};
 use compute_remote::{ApiPart, Session, modules as remote};
@@ -58,7 +61,15 @@ pub enum ModuleCommand {
         name: Option<ModuleName>,
         #[command(flatten)]
         call: DriverArgs,
+        /// Move the name only if the module has the results of its present build, on all recorded
+        /// calls
+        #[arg(long)]
+        if_equal: bool,
     },
+    /// Keep the latest calls of a name, for `upload --if-equal`
+    Record(RecordArgs),
+    /// Print a line for each recorded call of a name, or save their inputs
+    Calls(CallsArgs),
     /// Fetch a well-known program from PyPI, a pack or a remote, and store it under its name
     Get(GetArgs),
     /// Print a line for each stored module, by digest: digest, bytes, names
@@ -110,6 +121,16 @@ pub enum ModuleCommand {
         #[arg(value_name = "NAME|DIGEST")]
         module: ModuleKey,
     },
+    /// Remove your builds that have no name, except the latest
+    Prune {
+        /// Number of such builds that stay, for a rollback
+        #[arg(long, value_name = "N", default_value_t = 3)]
+        #[arg(value_parser = counts::<usize>(0..=u64::MAX))]
+        keep: usize,
+        /// Remove the builds of this token instead
+        #[arg(long, value_name = "NAME")]
+        token: Option<String>,
+    },
     /// Write a stored module to a file, and print the module's digest
     Export {
         /// A stored module by its name or digest; with --metered, also a file (.wasm or .wat)
@@ -145,10 +166,14 @@ Examples:
   node module configure site --root public/ --env MODE=live --request-time
   node module export word-count copy.wasm
   node module export --metered guest.wasm metered.wasm
+  node module record discount --last 1000
+  node module upload new.wasm --name discount --if-equal
+  node module calls discount --out seeds/
   node module rollback word-count
+  node module prune --keep 3
   node module remove word-count
 
-Exit codes: 0 done, 1 the module is refused, 2 an error.";
+Exit codes: 0 done, 1 the module is refused or not shown to be equal, 2 an error.";
 
 pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
     let is_local = matches!(
@@ -162,10 +187,16 @@ pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Re
     }
     match command {
         ModuleCommand::Add { file, name, call } => add(&file, name.as_ref(), &call, json, session),
-        ModuleCommand::Upload { file, name, call } => {
+        ModuleCommand::Upload { file, name, call, if_equal } => {
             let name = name.map_or_else(|| guest::name_of_file(&file), Ok)?;
-            add(&file, Some(&name), &call, json, session)
+            match if_equal {
+                true => trial::upload_if_equal(&file, &name, &call, json, session),
+                false => add(&file, Some(&name), &call, json, session),
+            }
         }
+        ModuleCommand::Record(args) => recording::record(args, json, session),
+        ModuleCommand::Calls(args) => recording::calls(args, json, session),
+        ModuleCommand::Prune { keep, token } => prune(&PruneBuilds { keep, token }, json, session),
         ModuleCommand::Get(args) => get::get(&args, json, session),
         ModuleCommand::Profile { module, file, inputs, top } => {
             profile(&module, &file, &inputs, top, json, session)
@@ -278,6 +309,13 @@ fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<E
         format!("removed the name {module} of {digest}")
     };
     print_one(json, &json!({ "digest": digest, "module_removed": gone }), &line)
+}
+
+fn prune(order: &PruneBuilds, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
+    let pruned = session.api(ApiPart::Runs)?.call(order)?;
+    let removed = figures::counted(pruned.removed.len() as u64, "build");
+    let line = format!("removed {removed}; {} of modules stay", figures::bytes(pruned.bytes_left));
+    print_one(json, &serde_json::to_value(pruned)?, &line)
 }
 
 /// Reads a stored module.

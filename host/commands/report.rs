@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 
 use super::{print_error, printable};
 use compute_base::text::short_list;
+use compute_jobs::modules::library::missing_import_warning;
 use compute_rerun::{Profile, ProfileEntry};
 use compute_sandbox::Rule::UnknownImport;
 use compute_sandbox::{ComponentSummary, GateLimits, GateReport, LIMITS, Limit, Refusal};
@@ -29,7 +30,7 @@ pub fn text(file: &Path, report: &GateReport, limits: &GateLimits) -> String {
         text.push_str(&format!("    {}\n", report.remedy(alike[0])));
     }
     for import in &report.missing_imports {
-        let warning = format!("the node does not provide `{import}`; a call of it traps");
+        let warning = missing_import_warning(import);
         text.push_str(&format!("  warning: {}\n", printable(&warning)));
     }
     // The advice has named the functions of a library.

@@ -16,7 +16,7 @@ use compute_sandbox::limits::Limits;
 use compute_sandbox::{ArchiveContent, Asset, Outcome, OutputSource, read_archive, remark_on};
 
 use crate::guest::{ComparedInput, DEFAULT_SEED};
-use crate::result::{GuestResult, KnownFiles, PRINTED, ResultHash, WorldUse, written};
+use crate::result::{GuestResult, KnownFiles, PRINTED, ResultHash, written};
 use crate::rules::Aspect;
 
 /// No run has a longer output than a guest's whole memory.
@@ -141,18 +141,9 @@ impl ExpectedResults {
         let path = self.find(input)?;
         let proof = proof_beside(&path)?;
         let mut result = GuestResult {
-            input: None,
-            gas: None,
-            outcome: Outcome::Done,
-            // Only a guest can make an input count as read.
-            has_read_input: false,
-            output: Some(written(Vec::new())),
-            files: BTreeMap::new(),
-            known_files: KnownFiles::None,
             hash: ResultHash::Unknown,
             log: format!("read from `{}`", path.display()).into_bytes(),
-            is_edited: false,
-            world: WorldUse::default(),
+            ..GuestResult::of_claim(Outcome::Done, Digest::of(b""), None)
         };
         if path.is_dir() {
             result.files = files_below(&path)?;
@@ -214,11 +205,7 @@ fn add_claim(result: &mut GuestResult, proof: &SliceProof) -> anyhow::Result<()>
     result.outcome = outcome;
     result.input = Some(proof.job().input.blake3);
     result.gas = Some(proof.claim().gas());
-    result.hash = match proof.proof() {
-        Some(digest) if digest == proof.output().blake3 => ResultHash::OfOutput(digest),
-        Some(digest) => ResultHash::Committed(digest),
-        None => ResultHash::Absent,
-    };
+    result.hash = ResultHash::of_claim(proof.proof(), proof.output().blake3);
     Ok(())
 }
 

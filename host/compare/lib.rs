@@ -35,6 +35,7 @@ mod doctor;
 
 pub use self::comparison::Comparison;
 pub use self::doctor::{Diagnosis, doctor};
+pub use self::excerpt::Excerpt;
 pub use self::expected::ExpectedResults;
 pub use self::finding_name::{COSTLY, RecordedResults, content_digits};
 pub use self::guest::{ComparedGuest, ComparedInput};

@@ -59,6 +59,15 @@ pub enum ResultHash {
 }
 
 impl ResultHash {
+    /// Takes the hash that a proof claims, and the digest of its output.
+    pub fn of_claim(hash: Option<Digest>, output: Digest) -> Self {
+        match hash {
+            Some(digest) if digest == output => Self::OfOutput(digest),
+            Some(digest) => Self::Committed(digest),
+            None => Self::Absent,
+        }
+    }
+
     pub const fn digest(self) -> Option<Digest> {
         match self {
             Self::Committed(digest) | Self::OfOutput(digest) => Some(digest),
@@ -128,6 +137,23 @@ pub enum NoResult {
 pub type SideResult = Result<GuestResult, NoResult>;
 
 impl GuestResult {
+    /// Returns what the caller of a run learns: its outcome, its output and its hash.
+    pub fn of_claim(outcome: Outcome, output: Digest, hash: Option<Digest>) -> Self {
+        Self {
+            input: None,
+            gas: None,
+            outcome,
+            has_read_input: false,
+            output: Some(ChangedFile { digest: output, ..written(Vec::new()) }),
+            files: BTreeMap::new(),
+            known_files: KnownFiles::None,
+            hash: ResultHash::of_claim(hash, output),
+            log: Vec::new(),
+            is_edited: false,
+            world: WorldUse::default(),
+        }
+    }
+
     pub fn of_answer(answer: EngineResult, settings: &RunSettings) -> SideResult {
         match answer {
             EngineResult::Found(run) => Self::of(*run, settings),

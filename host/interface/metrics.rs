@@ -65,7 +65,7 @@ metrics! {
         "connections closed at once because their address had as many as one address may have";
     TOKEN_RUNS: Counter "node_token_runs_total" ["token"],
         "runs of guests, by the token that requested them; `owner` for the node's owner, `other` \
-        beyond 100 tokens";
+        beyond 1,000 tokens";
     TOKEN_GAS: Counter "node_token_gas_total" ["token"],
         "gas granted to the runs of a token, also to runs whose caller left";
     TOKEN_BYTES: Counter "node_token_bytes_total" ["token"],

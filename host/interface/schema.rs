@@ -49,7 +49,8 @@ pub struct ProblemBody {
     pub detail: Cow<'static, str>,
     /// Stable error code for programs; docs/service.md lists the codes.
     pub code: &'static str,
-    /// Report of the gate for a refused module: all rules that the module breaks.
+    /// Report of the gate for a refused module: all rules that the module breaks. With the code
+    /// `not_equal`, the `Trial` of the new build.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<Object>, nullable = false)]
     pub report: Option<Value>,

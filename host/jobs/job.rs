@@ -6,6 +6,7 @@ mod asset_file;
 mod pins;
 mod policy;
 mod slice;
+mod token_limits;
 mod workload;
 mod world;
 
@@ -40,6 +41,7 @@ pub use self::policy::{Placement, Policy, PolicyChoice, PolicyError};
 pub use self::slice::parts::{SlicePart, digest_of_prefix};
 pub use self::slice::{FILE_NAME_BYTES_MAX, RunNames};
 pub use self::slice::{OpenSlice, Slice, SliceError};
+pub use self::token_limits::{TokenLimitTable, TokenLimits};
 pub use self::workload::{
     ModuleError, USER_NAMES, Workload, WorkloadGuest, is_reference, transcode_streaming,
 };

@@ -14,6 +14,7 @@ mod later;
 mod failures;
 mod tiers;
 mod problem;
+pub mod library;
 pub mod commands;
 
 use std::io::Read;
@@ -24,6 +25,7 @@ use compute_base::digest::Digest;
 use compute_base::process;
 use compute_base::semaphore::{FairSemaphore, Permit};
 use compute_sandbox::isolation::{CodeFile, WorkerPool};
+use compute_sandbox::library::{LinkOrder, NotLinked};
 use compute_sandbox::{
     Admitted, CodeTier, Compiler, Confinement, GateLimits, ModuleFormat, NativeCode, Program,
     Sandbox, SandboxError, format_of,
@@ -46,7 +48,7 @@ pub use self::stored::{
 };
 pub use self::tiers::Recompile;
 use self::tiers::Recompiler;
-use crate::job::{Tenant, WorkloadGuest, built_in, is_reference};
+use crate::job::{Tenant, TokenLimitTable, WorkloadGuest, built_in, is_reference};
 
 /// Maximum size of the native code in memory, in bytes. No program counts for more than half of
 /// it, so the largest ones fit, and none evicts all others.
@@ -100,6 +102,7 @@ pub struct Modules {
     failures: KnownFailures,
     code: Option<CompiledCode>,
     stored: Option<StoredModules>,
+    token_limits: Arc<TokenLimitTable>,
     parts: Option<ProofParts>,
     /// Processes for the guests of others. Without them, all guests run in this process.
     workers: Option<Arc<WorkerPool>>,
@@ -132,6 +135,7 @@ impl Modules {
             failures: KnownFailures::default(),
             code: None,
             stored: None,
+            token_limits: Arc::default(),
             parts: None,
             workers: None,
             observer: OnceLock::new(),
@@ -152,7 +156,12 @@ impl Modules {
 
     /// Sets the store for modules.
     pub fn with_store(self, stored: StoredModules) -> Self {
-        Self { stored: Some(stored), ..self }
+        Self { stored: Some(stored.with_token_limits(self.token_limits.clone())), ..self }
+    }
+
+    /// Returns the limits of the tokens, which apply to their modules and to their runs.
+    pub const fn token_limits(&self) -> &Arc<TokenLimitTable> {
+        &self.token_limits
     }
 
     /// Sets the store for what proofs name by digest.
@@ -263,6 +272,16 @@ impl Modules {
         wasm: &[u8],
     ) -> Result<(compute_sandbox::GateReport, &GateLimits), ModulesError> {
         Ok((self.compiler.report(&self.gate, wasm)?, &self.gate))
+    }
+
+    /// Links a library in any format with its driver, in a confined process.
+    pub fn link(
+        &self,
+        _permit: &CompilerPermit,
+        library: &[u8],
+        order: &LinkOrder,
+    ) -> Result<Result<Vec<u8>, NotLinked>, ModulesError> {
+        Ok(self.compiler.link(&self.gate, library, order)?)
     }
 
     /// Returns the program of `guest`. A compilation runs in the owner's tenant.

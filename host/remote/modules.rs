@@ -3,15 +3,18 @@ use axum::body::Body;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
 use axum::http::{Method, Request};
 use compute_base::digest::Digest;
-use compute_interface::client::{BlockingClient, NodeClient};
+use compute_interface::client::{ApiError, BlockingClient, NodeClient};
 use compute_interface::negotiate::{BYTES, WASM};
 use compute_interface::operation::Operation;
 use compute_interface::query;
+use compute_jobs::job::COPIED_BYTES_MAX;
 use compute_jobs::modules::commands::{ListedModule, ModuleListing, ModuleReceipt, ModuleRemoval};
 use compute_jobs::modules::{EarlierBuild, ModuleKey, ModuleName, ModuleRecord, NameMove};
+use compute_proof::Blob;
 use compute_sandbox::FILE_BYTES_MAX;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::pages::PageCursors;
 
@@ -135,7 +138,16 @@ pub async fn add(
     wasm: Vec<u8>,
     name: Option<ModuleName>,
 ) -> anyhow::Result<ModuleReceipt> {
-    let path = format!("{}?{}", ListModules::PATH, query::format(&json!({ "name": name }))?);
+    upload(api, wasm, &json!({ "name": name })).await
+}
+
+/// Uploads a module with the `parameters` of `POST /v1/modules`.
+pub async fn upload<T: DeserializeOwned>(
+    api: &NodeClient,
+    wasm: Vec<u8>,
+    parameters: &Value,
+) -> anyhow::Result<T> {
+    let path = format!("{}?{}", ListModules::PATH, query::format(parameters)?);
     let request = Request::post(path).header(CONTENT_TYPE, BYTES).body(Body::from(wasm))?;
     Ok(api.json(api.send(request).await?).await?)
 }
@@ -154,6 +166,22 @@ pub async fn download(api: &NodeClient, digest: &Digest) -> anyhow::Result<Vec<u
     let wasm = api.bytes(response, FILE_BYTES_MAX as usize).await?;
     ensure!(Digest::of(&wasm) == *digest, "the remote sent other bytes for the module {digest}");
     Ok(wasm.into())
+}
+
+/// Returns the input of a recorded call, or `None` if the recording no longer has it. The caller
+/// checks its digest.
+pub async fn recorded_input(
+    api: &NodeClient,
+    name: &ModuleName,
+    input: Blob,
+) -> anyhow::Result<Option<Vec<u8>>> {
+    let path = format!("{}/{name}/recording/{}", ListModules::PATH, input.blake3);
+    let request = Request::get(path).body(Body::empty())?;
+    let bytes_max = input.bytes.min(COPIED_BYTES_MAX) as usize;
+    match api.send(request).await {
+        Err(ApiError::Refused(problem)) if problem.code == "no_recorded_calls" => Ok(None),
+        response => Ok(Some(api.bytes(response?, bytes_max).await?.into())),
+    }
 }
 
 /// Returns the root tree of a version of `python-data`. The caller checks its digest.

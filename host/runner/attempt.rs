@@ -25,21 +25,20 @@ impl WorkloadRunner {
     /// Makes attempts until one has a result.
     pub(super) async fn answer(
         &self,
-        request: RunRequest,
+        request: &Arc<RunRequest>,
         progress: &RunProgress,
         bill: Option<Arc<Bill>>,
     ) -> Result<RunAnswer, RunError> {
-        let request = Arc::new(request);
         let caller = CancelOnDrop::default();
         let runtime = Handle::current();
-        let (placement, mut was_declined) = (placement_of(&request)?, false);
+        let (placement, mut was_declined) = (placement_of(request)?, false);
         let mut count = GasCount::NotNeeded;
         loop {
             let cluster = self.0.cluster.get();
             let can_leave = || {
                 placement != Placement::Here
                     && !was_declined
-                    && cluster.is_some_and(|cluster| cluster.is_ready_for(&request))
+                    && cluster.is_some_and(|cluster| cluster.is_ready_for(request))
             };
             let place = match count {
                 GasCount::Needed => RunPlace::Count,
@@ -94,7 +93,7 @@ impl WorkloadRunner {
                 Some(RunStep::Done(result)) => return result,
                 // A run that has only lost its members may go to later ones.
                 None | Some(RunStep::Cluster(_)) => {
-                    was_declined = cluster.is_some_and(|cluster| cluster.is_ready_for(&request));
+                    was_declined = cluster.is_some_and(|cluster| cluster.is_ready_for(request));
                 }
                 Some(RunStep::Count(next)) => count = next,
                 Some(RunStep::Contradicted { id, new }) => {

@@ -214,6 +214,7 @@ impl Batch {
         let allowance = workload
             .as_ref()
             .map_or(defaults.of_strangers, |workload| defaults.allowance(workload));
+        let allowance = node.runner.modules().token_limits().of(&node.tenant).allowance(allowance);
         let options = RunOptions {
             tenant: node.tenant.clone(),
             policy,

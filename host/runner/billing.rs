@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use compute_base::digest::Digest;
-use compute_jobs::job::{Reuse, RunRequest, SliceId, Workload};
+use compute_jobs::job::{Reuse, RunRequest, SliceId, TokenLimits, Workload};
 use compute_market::{Bill, Market, PaymentError};
 use compute_proof::Blob;
 use compute_sandbox::SandboxError;
@@ -35,6 +35,7 @@ impl<'a> OpenBill<'a> {
     /// Returns `None` if the request is free. A repeat first waits for the earlier request.
     pub async fn of(
         Billing { market, timeout_of }: &Billing,
+        own: &TokenLimits,
         request: &mut RunRequest,
         progress: &'a RunProgress,
     ) -> Result<Option<Self>, PaymentError> {
@@ -44,7 +45,8 @@ impl<'a> OpenBill<'a> {
             // The order has had its own run.
             options.reuse = Reuse::Allowed;
         }
-        let allowed = timeout_of(&job.workload);
+        let allowed =
+            own.timeout_ms.map_or_else(|| timeout_of(&job.workload), Duration::from_millis);
         let has_own_timeout = options.timeout.is_some_and(|timeout| timeout < allowed);
         // The lane does not depend on the input, which is hashed later.
         let job = job.on(Blob { blake3: Digest::of(&[]), bytes: slice.bytes() });

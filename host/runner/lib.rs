@@ -67,7 +67,7 @@ pub use self::members::cluster::{ClusterAnswer, ClusterRun, ClusterRunner};
 pub use self::members::evidence::{EvidenceFile, EvidenceFileKind, RecordedResult, TenantEvidence};
 pub use self::members::withdrawal::StoredResults;
 use self::observation::{AnswerCounts, UsageGuard};
-pub use self::observation::{Observation, RequestUsage, SourceCounts};
+pub use self::observation::{CallRecorder, Observation, RequestUsage, SourceCounts};
 pub use self::output_cache::OutputCache;
 pub use self::outputs::WantedParts;
 pub use self::proof_store::{NewProof, NumberedProofs, OpenedProofs, ProofStore, RunMark, RunNote};
@@ -197,6 +197,11 @@ impl WorkloadRunner {
         Ok(Self::new(sandbox, modules, Arc::new(signer), None, capacity)?)
     }
 
+    /// Returns the number of runs that a tenant can have at once.
+    pub fn jobs(&self) -> usize {
+        self.0.capacity.jobs
+    }
+
     pub fn modules(&self) -> &Arc<Modules> {
         &self.0.modules
     }
@@ -239,6 +244,11 @@ impl WorkloadRunner {
     /// observer counts.
     pub fn observe(&self, observer: impl Fn(&Observation<'_>) + Send + Sync + 'static) {
         let _ = self.0.counts.observer.set(Box::new(observer));
+    }
+
+    /// Does the same for an observer that may return work, for which the caller waits.
+    pub fn set_recorder(&self, recorder: CallRecorder) {
+        let _ = self.0.counts.recorder.set(recorder);
     }
 
     /// Registers `observer` for the usage of each request, including requests whose caller has
@@ -359,27 +369,32 @@ impl WorkloadRunner {
         progress: &RunProgress,
         billing: Option<&Billing>,
     ) -> Result<RunAnswer, RunError> {
-        let (workload, began) = (request.job.workload.name(), Instant::now());
-        let tenant = request.options.tenant.clone();
+        let (began, tenant) = (Instant::now(), request.options.tenant.clone());
+        // A task may have been accepted before a reload.
+        let own = self.0.modules.token_limits().of(&tenant);
+        own.lower(&mut request.job.settings.limits, &mut request.options.timeout);
         let usage = UsageGuard { counts: &self.0.counts, tenant, progress };
         let bill = match billing {
-            Some(billing) => OpenBill::of(billing, &mut request, progress).await,
+            Some(billing) => OpenBill::of(billing, &own, &mut request, progress).await,
             None => Ok(None),
         };
+        let request = Arc::new(request);
         let result = match bill {
-            Ok(None) => self.answer(request, progress, None).await,
+            Ok(None) => self.answer(&request, progress, None).await,
             Ok(Some(open)) => {
-                let run = self.answer(request, progress, Some(open.bill.clone()));
+                let run = self.answer(&request, progress, Some(open.bill.clone()));
                 open.charge(run).await
             }
             Err(error) => Err(error.into()),
         };
-        self.0.counts.report(&Observation {
-            workload,
+        let observation = Observation {
+            workload: request.job.workload.name(),
             tenant: &usage.tenant,
+            request: &request,
             duration: began.elapsed(),
             result: result.as_ref(),
-        });
+        };
+        self.0.counts.report(&observation).await;
         result
     }
 }

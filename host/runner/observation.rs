@@ -1,10 +1,11 @@
 //! Observation of requests, for metrics and usage accounts.
 
-use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use compute_jobs::job::Tenant;
+use compute_jobs::job::{RunRequest, Tenant};
+use futures_util::future::BoxFuture;
 
 use super::active_runs::RunProgress;
 use super::answer::{CacheSource, RunAnswer, RunError};
@@ -18,11 +19,12 @@ pub struct SourceCounts {
 }
 
 /// One finished request.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy)]
 pub struct Observation<'a> {
     /// `transcode`, `inference` or `module`.
     pub workload: &'static str,
     pub tenant: &'a Tenant,
+    pub request: &'a Arc<RunRequest>,
     /// Time from the request to its result, including all waiting.
     pub duration: Duration,
     pub result: Result<&'a RunAnswer, &'a RunError>,
@@ -38,6 +40,8 @@ pub struct RequestUsage<'a> {
     pub bytes: u64,
 }
 
+pub type CallRecorder =
+    Box<dyn Fn(&Observation<'_>) -> Option<BoxFuture<'static, ()>> + Send + Sync>;
 type RunObserver = Box<dyn Fn(&Observation<'_>) + Send + Sync>;
 type UsageObserver = Box<dyn Fn(&RequestUsage<'_>) + Send + Sync>;
 
@@ -47,6 +51,7 @@ pub struct AnswerCounts {
     from_memory: AtomicU64,
     from_store: AtomicU64,
     pub observer: OnceLock<RunObserver>,
+    pub recorder: OnceLock<CallRecorder>,
     pub usage_observer: OnceLock<UsageObserver>,
 }
 
@@ -85,9 +90,12 @@ impl AnswerCounts {
         }
     }
 
-    pub fn report(&self, observation: &Observation<'_>) {
+    pub async fn report(&self, observation: &Observation<'_>) {
         if let Some(observer) = self.observer.get() {
             observer(observation);
+        }
+        if let Some(recording) = self.recorder.get().and_then(|record| record(observation)) {
+            recording.await;
         }
     }
 }

@@ -242,7 +242,7 @@ async fn run_now(
     let pools = &slices.pools;
     let tenant = &caller.tenant;
     let format = negotiate(request.headers(), &[ResponseFormat::Json, ResponseFormat::Output]);
-    let remedies = head.map.remedies(caller);
+    let remedies = head.map.remedies;
     let failed = |error| problem_of(error, &remedies);
     let _run = pools.runs.reserve(tenant, 1)?;
     let sink = FileSink(RunSink { service: slices, tenant });

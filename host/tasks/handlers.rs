@@ -21,6 +21,7 @@ use std::sync::Arc;
 use compute_base::digest::Digest;
 use compute_base::private_file;
 use compute_base::storage::{StorageError, if_exists};
+use compute_interface::problem::HttpProblem;
 use compute_jobs::job::{MappedTrees, Pins, RunRequest, Tenant};
 use compute_sandbox::ROOT_TREE;
 use serde::{Deserialize, Serialize};
@@ -62,6 +63,16 @@ pub enum HandlerError {
     Io(#[from] io::Error),
 }
 
+impl From<HandlerError> for HttpProblem {
+    fn from(error: HandlerError) -> Self {
+        match error {
+            HandlerError::Unassigned => Self::new(503, "not_configured", error.to_string()),
+            HandlerError::SeveralOwners => Self::new(409, "several_owners", error.to_string()),
+            HandlerError::Io(_) => Self::of_host("storage_failed", &error),
+        }
+    }
+}
+
 impl HandlerStore {
     pub fn in_state(state: &Path) -> Self {
         Self { directory: state.join("handlers"), roots: MappedTrees::default() }
@@ -87,6 +98,21 @@ impl HandlerStore {
         }
         private_file::replace(&files.settings(), &serde_json::to_vec(settings)?)?;
         files.remove_unused(settings.root)
+    }
+
+    /// Returns whether two modules of an owner have the same settings, or both have none.
+    pub fn are_equal(&self, owner: &Tenant, modules: [&Digest; 2]) -> Result<bool, HandlerError> {
+        let [one, other] =
+            modules.map(|it| self.settings(owner, it).map(Option::unwrap_or_default));
+        Ok(one? == other?)
+    }
+
+    /// Gives the module `to` the settings of `from`.
+    pub fn copy(&self, owner: &Tenant, from: &Digest, to: &Digest) -> Result<(), HandlerError> {
+        let settings = self.settings(owner, from)?.unwrap_or_default();
+        let root = settings.root.map(|it| self.roots.open(&self.of(owner, from).root(&it), &it));
+        let root = root.transpose()?;
+        Ok(self.set(owner, to, &settings, root.as_ref().map(|root| &root.bytes()[..]))?)
     }
 
     /// Adds the settings of a module to a request that arrives at `now_ms`. `owners` are those
@@ -149,10 +175,15 @@ impl HandlerStore {
     }
 
     fn folder(&self, owner: &Tenant) -> PathBuf {
-        match owner.token() {
-            None => self.directory.join("owner"),
-            Some(token) => self.directory.join("tokens").join(token),
-        }
+        folder_of(&self.directory, owner)
+    }
+}
+
+/// Returns the folder of an owner in a directory that has one for each.
+pub(crate) fn folder_of(directory: &Path, owner: &Tenant) -> PathBuf {
+    match owner.token() {
+        None => directory.join("owner"),
+        Some(token) => directory.join("tokens").join(token),
     }
 }
 

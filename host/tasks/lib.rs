@@ -10,8 +10,11 @@ pub mod runs;
 pub mod assets;
 /// Settings of handlers.
 pub mod handlers;
+/// The latest calls of the names that their owners record.
+pub mod recordings;
 /// `SliceService`: what the routes and the web UI need.
 pub mod service;
+pub mod limits;
 pub mod tenant_data;
 /// Metrics of slices, tasks and modules.
 pub mod metrics;
@@ -19,6 +22,8 @@ pub mod metrics;
 pub mod problems;
 /// Log lines about guests that failed.
 pub mod incidents;
+/// The trial of a new build on recorded calls.
+pub mod trial;
 /// Routes of the HTTP API.
 pub mod routes;
 /// Disputes: a buyer lets its seller run the job of a paid proof again.

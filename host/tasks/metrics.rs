@@ -5,7 +5,7 @@ mod modules;
 use std::time::Duration;
 
 use compute_interface::metrics::{MetricFamily, register_counter, register_gauge, registered};
-use compute_jobs::modules::{ModuleEvent, Modules, StoredError};
+use compute_jobs::modules::{ModuleEvent, ModuleView, Modules, StoredError};
 use compute_runner::{CacheSource, Observation};
 use compute_sandbox::Confinement;
 use compute_sandbox::isolation::PoolCounts;
@@ -20,9 +20,9 @@ compute_interface::metrics! {
         `none`";
     HOST_FAILURES: Counter "node_host_failures_total" ["code"],
         "slices that ended with a host error, by its code";
-    MODULE_RUNS: Counter "node_module_runs_total" ["module", "result"],
-        "runs by the digest of the module, and by result: `done` or `failed`; `other` beyond 50 \
-        modules";
+    MODULE_RUNS: Counter "node_module_runs_total" ["module", "name", "token", "result"],
+        "runs by the digest of the module, by the token that ran it and its name for it, and by \
+        result: `done` or `failed`; beyond 50 modules, `other` for all but ten of each token";
     MODULE_INFO: Gauge "node_module_info" ["module", "name"],
         "1, with the name of a module that `node_module_runs_total` shows";
     SLICE_SECONDS: Histogram "node_slice_duration_seconds" ["workload"],
@@ -135,8 +135,8 @@ impl SliceMetrics {
     }
 
     /// Counts a slice with its outcome, or with the error of the runner.
-    pub fn slice(&self, observation: &Observation<'_>) {
-        let Observation { workload, duration, result, .. } = *observation;
+    pub fn slice(&self, observation: &Observation<'_>, modules: &Modules) {
+        let Observation { workload, tenant, request, duration, result } = *observation;
         let (outcome, source) = match result {
             Ok(answer) => (answer.result.outcome.code().0, answer.source.name()),
             Err(error) => (error.code(), NO_SOURCE),
@@ -153,7 +153,17 @@ impl SliceMetrics {
             self.slice_seconds.with_label_values(&[workload]).observe(duration.as_secs_f64());
             self.guest_seconds.with_label_values(&[workload]).observe(guest.as_secs_f64());
             self.gas.with_label_values(&[workload]).observe(proof.claim().gas() as f64);
-            self.modules.run(&proof.job().module, workload, answer.result.outcome.is_done());
+            let module = &proof.job().module;
+            let name = || match (&request.slice.names().module, workload) {
+                (Some(called), _) => Some(called.to_string()),
+                (None, "module") => {
+                    let view =
+                        ModuleView { stored: modules.store().ok()?, tenant, is_isolated: true };
+                    view.name_of(module)
+                }
+                (None, workload) => Some(workload.to_owned()),
+            };
+            self.modules.run(tenant, module, answer.result.outcome.is_done(), name);
         }
     }
 
@@ -192,7 +202,7 @@ impl SliceMetrics {
         }
         read_compiler(runner.modules(), registry);
         let stored = runner.modules().store().ok();
-        self.modules.register(registry, |module| stored?.name_of(module).ok()?);
+        self.modules.register(registry);
         if let Some(stored) = stored {
             let totals = stored.totals()?;
             register_gauge(registry, &MODULES, [(&[], totals.modules as f64)]);

@@ -4,8 +4,9 @@ use std::time::Duration;
 
 use compute_interface::disk::of_storage;
 use compute_interface::problem::HttpProblem;
-use compute_jobs::job::JobError;
+use compute_jobs::job::{JobError, SliceError};
 pub use compute_jobs::modules::{of_module, of_stored};
+use compute_runner::RunError;
 
 use crate::queue::{QueueError, RetryError, TaskStoreError};
 use crate::runs::RunsError;
@@ -71,4 +72,28 @@ impl From<RunsError> for HttpProblem {
             | RunsError::NoTask(_) => Self::malformed(error.to_string()),
         }
     }
+}
+
+/// Returns the response to a request whose run failed.
+pub fn of_run(error: &RunError) -> HttpProblem {
+    let (status, code) = match error {
+        RunError::SliceIdConflict(_) => (409, error.code()),
+        RunError::Module(error) => return of_module(error),
+        RunError::Slice(SliceError::TooLarge { .. }) => (413, error.code()),
+        RunError::Job(error) => return of_job(error),
+        RunError::Store(cause) => return of_storage(error.code(), cause),
+        RunError::Payment(error) => return error.into(),
+        RunError::Busy => {
+            return HttpProblem::new(429, "busy", error.to_string())
+                .after(Some(HttpProblem::BUSY_RETRY));
+        }
+        RunError::TooFewOwners => {
+            return HttpProblem::new(503, error.code(), error.to_string())
+                .after(Some(HttpProblem::BUSY_RETRY));
+        }
+        RunError::Sandbox(_) if error.code() == "deadline" => (504, error.code()),
+        RunError::Sandbox(_) if error.code() == "memory_limit_too_high" => (422, error.code()),
+        _ => return HttpProblem::of_host(error.code(), error),
+    };
+    HttpProblem::new(status, code, error.to_string())
 }

@@ -1,12 +1,15 @@
 //! Routes of slices and modules.
 //!
-//! * `modules`, `assets`, `slices`, `runs` and `withdrawn` are the API for authors and buyers.
+//! * `modules`, `upload` and `recordings` are the API for authors.
+//! * `assets`, `slices`, `runs` and `withdrawn` are the API for them and for buyers.
 //! * `schema` has the JSON bodies.
 
 pub mod schema;
 pub mod remedy;
 pub mod policy;
 mod modules;
+mod upload;
+mod recordings;
 mod runs;
 pub mod slices;
 mod assets;
@@ -26,6 +29,7 @@ use utoipa::OpenApi;
 
 use self::schema::{ReferenceWorkloadSchema, TaskBody};
 use self::slices::{events, handler, output, tasks};
+use crate::recordings::ShowRecording;
 use crate::runs::{CancelRun, ListRuns, MarkRun, RetryRun, ShowRun};
 use crate::service::SliceService;
 
@@ -34,10 +38,15 @@ use crate::service::SliceService;
 #[openapi(
     paths(
         modules::list,
-        modules::add,
+        upload::add,
         modules::show,
         modules::roll_back,
         modules::remove,
+        modules::prune,
+        recordings::start,
+        recordings::show,
+        recordings::stop,
+        recordings::input,
         assets::add,
         assets::find,
         slices::run,
@@ -65,9 +74,17 @@ impl SliceService {
     /// Returns the routes for everybody with the required permissions.
     pub fn routes(self) -> Router {
         Router::new()
-            .at("/v1/modules", get(modules::list).post(modules::add).put(modules::add))
+            .at(
+                "/v1/modules",
+                get(modules::list).post(upload::add).put(upload::add).delete(modules::prune),
+            )
             .at("/v1/modules/{module}", get(modules::show).delete(modules::remove))
             .at("/v1/modules/{module}/rollback", post(modules::roll_back))
+            .at(
+                ShowRecording::PATH,
+                get(recordings::show).put(recordings::start).delete(recordings::stop),
+            )
+            .at("/v1/modules/{module}/recording/{input}", get(recordings::input))
             .at("/v1/assets/{digest}", get(assets::find).put(assets::add))
             .at("/v1/slices", post(slices::run).put(slices::run))
             .at("/v1/slices/{task}", get(tasks::status))

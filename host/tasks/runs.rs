@@ -13,9 +13,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use compute_base::storage::StorageError;
-use compute_interface::auth::Caller;
-use compute_interface::problem::HttpProblem;
-use compute_jobs::job::{Allowance, LimitsChoice, SliceId, Tenant};
+use compute_jobs::job::{SliceId, Tenant};
 use compute_jobs::modules::{NotAName, StoredError};
 use compute_proof::SliceProof;
 use compute_runner::{ProofStore, RunNote};
@@ -181,29 +179,4 @@ impl NodeRuns {
         task.queue.cancel_task(tenant.clone(), task.id).await?;
         self.show(tenant, &task.id.to_string())
     }
-}
-
-/// Refuses limits above `max`, which are those of the config, unless the caller may exceed them.
-pub fn check_limits(
-    caller: &Caller,
-    choice: &LimitsChoice,
-    max: &Allowance,
-) -> Result<(), HttpProblem> {
-    let limits = [
-        ("limits", "gas", choice.gas, max.limits.gas),
-        ("limits", "memory_bytes", choice.memory_bytes, max.limits.memory_bytes),
-        ("compute", "timeout_ms", choice.timeout_ms, max.timeout_ms),
-    ];
-    for (table, name, requested, max) in limits {
-        if let Some(requested) = requested.filter(|requested| *requested > max)
-            && !caller.may_exceed_limits()
-        {
-            let detail = format!(
-                "`{name}` is {requested}, and this node allows at most {max}; its owner can raise \
-                `{name}` below `[{table}]` in config.toml, and start the node again"
-            );
-            return Err(HttpProblem::new(422, "limit_too_high", detail));
-        }
-    }
-    Ok(())
 }

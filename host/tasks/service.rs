@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use crate::assets::UploadedAssets;
 use crate::handlers::HandlerStore;
+use crate::recordings::RecordingStore;
 use crate::runs::NodeRuns;
 use crate::slice_tasks::SliceQueue;
 
@@ -26,6 +27,7 @@ pub struct SliceService {
     pub stored_assets: Arc<dyn StoredAssets>,
     pub uploaded_assets: Arc<UploadedAssets>,
     pub handlers: Arc<HandlerStore>,
+    pub recordings: Arc<RecordingStore>,
     pub queue: Arc<SliceQueue>,
     pub runs: NodeRuns,
     pub defaults: Arc<RunDefaults>,
@@ -39,6 +41,12 @@ pub struct SliceService {
 impl SliceService {
     pub fn now_ms(&self) -> u64 {
         system_clock()
+    }
+
+    /// From now on, the runner adds its calls to the recordings.
+    pub fn record_calls(&self) {
+        let (recordings, pools) = (self.recordings.clone(), self.pools.clone());
+        self.runner.set_recorder(recordings.recorder(self.runner.modules().clone(), pools));
     }
 
     /// Returns the stored modules that `caller` may see.

@@ -14,6 +14,7 @@ pub struct TenantData {
     pub modules: usize,
     /// Modules with settings of `module configure`.
     pub handlers: usize,
+    pub recordings: usize,
 }
 
 impl SliceService {
@@ -24,6 +25,7 @@ impl SliceService {
             proofs: self.runner.store().map_or(Ok(0), |store| store.count(tenant))?,
             modules: self.runner.modules().store()?.added_by(tenant)?.len(),
             handlers: self.handlers.count(tenant)?,
+            recordings: self.recordings.count(tenant)?,
         })
     }
 
@@ -48,6 +50,7 @@ impl SliceService {
         let modules = self.runner.modules();
         self.uploaded_assets.forget(tenant);
         self.handlers.forget(tenant)?;
+        self.recordings.forget(tenant)?;
         modules.parts().map_or(Ok(()), |parts| parts.forget(tenant))?;
         for digest in modules.store()?.added_by(tenant)? {
             if modules.store()?.remove(&ModuleKey::Digest(digest), Some(tenant))? {

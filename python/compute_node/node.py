@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
+from .builds import StoredModule, recorded_inputs, recording_path, upload
 from .connection import Connection, Params
 from .errors import FalseResponse, NodeError
 from .inputs import InputFilter
@@ -37,8 +38,6 @@ URL = "http://127.0.0.1:7700"
 RUNTIME = "python-data"
 # The memory limit of Python on this machine, as for `node mcp`.
 LOCAL_MEMORY_BYTES = 2 << 30
-# Start of a module in binary format. The node converts text and components before it hashes them.
-CORE_MODULE = b"\0asm\1\0\0\0"
 
 
 class Node:
@@ -121,17 +120,44 @@ class Node:
         if self._local:
             self._local.close()
 
-    def add_module(self, module: Source, name: str | None = None) -> str:
-        """Stores a module, in binary or text format, and returns its digest."""
-        params = [("name", name)] if name else []
-        data = b"".join(opener(module)().pieces)
-        record = self._connection.read("POST", "/v1/modules", params=params, body=opener(data))
-        stored = str(json.loads(record)["digest"])
-        if data.startswith(CORE_MODULE) and stored != digest(data).hex():
-            raise FalseResponse(f"it names the module {stored!r}, which is not the uploaded one")
+    def add_module(
+        self,
+        module: Source,
+        name: str | None = None,
+        *,
+        invoke: str | None = None,
+        driver: Source | None = None,
+        if_equal: bool = False,
+    ) -> StoredModule:
+        """Stores a module, in binary or text format, and returns its digest.
+
+        `invoke` is the function of a plugin. `driver` is `extism`, `libfuzzer`, or the driver of
+        a library. With `if_equal`, the name moves only if none of its recorded calls differs;
+        otherwise this raises `NodeError`, whose `problem["report"]` has the differences.
+        """
+        options = {"name": name, "invoke": invoke, "if_equal": "true" if if_equal else None}
+        params = [(key, value) for key, value in options.items() if value]
+        stored = upload(self._connection, module, driver, params)
         if name:
             self._peer.added[Guest(name)] = stored
         return stored
+
+    def record(self, name: str, last: int = 1000) -> None:
+        """Lets the node keep the latest calls of one of your names, for `if_equal`."""
+        self._connection.read("PUT", recording_path(name), params=[("last", str(last))])
+
+    def stop_recording(self, name: str) -> None:
+        """Ends a recording, and removes its calls."""
+        self._connection.read("DELETE", recording_path(name))
+
+    def recorded_inputs(self, name: str) -> Iterator[bytes]:
+        """Yields the inputs of the recorded calls of a name, the oldest first."""
+        return recorded_inputs(self._connection, name)
+
+    def prune_builds(self, keep: int = 3) -> list[str]:
+        """Removes your builds that have no name, except the latest. Returns their digests."""
+        pruned = self._connection.read("DELETE", "/v1/modules", params=[("keep", str(keep))])
+        return list(json.loads(pruned)["removed"])
 
     def earlier_builds(self, name: str) -> list[dict[str, Any]]:
         """Returns the stored builds that had a name before, the latest first.

@@ -98,8 +98,9 @@ fn each_described_route_refuses_an_empty_account() {
         let paid = operations.filter(|(_, operation)| operation["responses"]["402"].is_object());
         routes.extend(paid.map(|(method, _)| (method.to_uppercase(), &**path)));
     }
-    // These need a paid proof or a peer, which the tests of disputes and rewards have.
-    routes.retain(|(_, path)| !["/v1/disputes", "/v1/courier/outbox"].contains(path));
+    // These need a paid proof, a peer or a recording, which the tests of these have.
+    routes
+        .retain(|(_, path)| !["/v1/disputes", "/v1/courier/outbox", "/v1/modules"].contains(path));
     assert!(routes.len() >= 14, "{routes:?}");
     for (method, path) in routes {
         let (target, body) = work_for(path, task.rsplit('/').next().unwrap());

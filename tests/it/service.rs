@@ -5,6 +5,7 @@ mod compilers;
 mod confined;
 mod control;
 mod fairness;
+mod customers;
 mod forgotten;
 mod handler_owners;
 mod handlers;

@@ -94,9 +94,10 @@ class Node:
             self.failures += 1
             print(f"FAILED: {message}", flush=True)
 
-    def add_token(self, name: str, permission: str) -> str:
+    def add_token(self, name: str, *permissions: str) -> str:
         """Adds a token to the config, and returns its secret."""
-        secret, _, config = self.output("token", "new", name, "--permission", permission).partition("\n")
+        options = [f"--permission={permission}" for permission in permissions]
+        secret, _, config = self.output("token", "new", name, *options).partition("\n")
         self.configure(config[config.index("[tokens") :])
         return secret
 

@@ -15,6 +15,7 @@ use compute_interface::auth::Authenticator;
 use compute_interface::operation::{FieldLocation, Operation};
 use compute_interface::problem::HttpProblem;
 use compute_interface::tls::{ServerCertificate, Tls};
+use compute_jobs::job::TokenLimitTable;
 use compute_market::Market;
 use serde::{Deserialize, Serialize};
 
@@ -109,6 +110,7 @@ pub struct Reload {
     pub authenticator: Arc<Authenticator>,
     pub tls: Option<Tls>,
     pub market: Arc<Market>,
+    pub token_limits: Arc<TokenLimitTable>,
 }
 
 impl Reload {
@@ -181,8 +183,9 @@ impl Reload {
             anyhow::bail!("`[market]` can only be turned on or off at a start; restart the node");
         }
         self.data_dir.record_tokens(&config)?;
-        // A new token must not run before its account is known.
+        // A new token must not run before its account and its limits are known.
         self.market.offer(self.data_dir.market_terms(&config))?;
+        self.token_limits.replace(config.token_limits());
         self.authenticator.set_shop(config.market.shop.is_some());
         let count = tokens.list().len();
         self.authenticator.replace(tokens);

@@ -252,6 +252,7 @@ fn serve_and_log(
             authenticator: authenticator.clone(),
             tls: tls.clone(),
             market: state.market.market.clone(),
+            token_limits: state.slices.runner.modules().token_limits().clone(),
         });
         #[cfg(feature = "jemalloc")]
         crate::allocator::free_in_background();

@@ -13,7 +13,7 @@ use compute_interface::client::BlockingClient;
 use compute_interface::remote::{Invitation, Invitee, RemoteRecord};
 use compute_interface::table::Heading::Text;
 use compute_interface::table::ListWriter;
-use compute_jobs::job::Tenant;
+use compute_jobs::job::{Tenant, TokenLimits};
 use serde_json::json;
 
 use super::reload::{ReloadAccess, Reloaded, RevokeToken};
@@ -39,7 +39,7 @@ pub enum TokenCommand {
         #[arg(long)]
         renew: bool,
     },
-    /// Print a line for each token: name, permissions, account, expiry
+    /// Print a line for each token: name, permissions, account, limits, expiry
     List {
         /// Print one JSON object a line instead
         #[arg(long)]
@@ -50,7 +50,8 @@ pub enum TokenCommand {
         /// The name of the token
         name: Tenant,
     },
-    /// Revoke a token, and erase its tasks, outputs, proofs, sessions and modules; the ledger stays
+    /// Revoke a token, and erase its tasks, outputs, proofs, recordings, sessions and modules; the
+    /// ledger stays
     Forget(data::ForgetArgs),
 }
 
@@ -68,8 +69,10 @@ pub struct NewToken {
     /// 2027-01-31T12:00:00Z
     #[arg(long, value_name = "WHEN", value_parser = future_expiry)]
     expires: Option<Expiry>,
-    /// Replace an earlier token of this name for the same holder, who keeps its tasks, proofs and
-    /// modules
+    #[command(flatten)]
+    limits: TokenLimits,
+    /// Replace an earlier token of this name for the same holder, who keeps its tasks, proofs,
+    /// modules and limits
     #[arg(long)]
     renew: bool,
     /// Add the token to the config, reload a running node, and print only the secret
@@ -85,6 +88,7 @@ Examples:
   node token new alice --permission run --permission upload --save > alice.token
   node token new shop --permission run --account shop --expires 30d --save
   node token new shop --permission run --expires 30d --renew --save
+  node token new acme --permission run --permission upload --gas 100M --storage 50MiB --save
   node token new prometheus --permission metrics --json
   node token invite shop --url https://node.example:7700
   node token list
@@ -121,10 +125,10 @@ fn future_expiry(text: &str) -> Result<Expiry, String> {
 }
 
 fn create(token: NewToken, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
-    let NewToken { name, permissions, account, expires, renew, save, json } = token;
+    let NewToken { name, permissions, account, expires, limits, renew, save, json } = token;
     let (name, secret) = (name.token().unwrap_or_default(), Secret::generate()?);
     let entry = TokenEntry::new(Secret::hash(secret.as_str()), permissions.into_iter().collect());
-    let mut entry = TokenEntry { account, expires, ..entry };
+    let mut entry = TokenEntry { account, expires, limits, ..entry };
     let holder = if renew { TokenHolder::Same } else { TokenHolder::New };
     if !renew && let Some(data) = data::left_under(name, data_dir)? {
         data.check_new_token(name)?;
@@ -203,6 +207,7 @@ fn list(json: bool, data_dir: &DataDir) -> anyhow::Result<ExitStatus> {
         let permissions: Vec<&str> = entry.permissions.iter().map(|one| one.name()).collect();
         let mut line = format!("{name:16}  {}", permissions.join(","));
         line.extend(entry.account.as_ref().map(|account| format!("  account {account}")));
+        line.extend(entry.limits.entries().map(|(key, value)| format!("  {key} {value}")));
         let validity = entry.expires.map(|expiry| match expiry.has_passed() {
             true if expiry == Expiry::REVOKED => "revoked".to_owned(),
             true => format!("expired {expiry}"),
@@ -288,7 +293,12 @@ fn reload(data_dir: &DataDir) -> anyhow::Result<Option<String>> {
 }
 
 fn object(name: &str, entry: &TokenEntry) -> serde_json::Value {
-    let TokenEntry { permissions, account, expires, .. } = entry;
+    let TokenEntry { permissions, account, expires, limits, .. } = entry;
     let expires = expires.map(|expiry| expiry.to_string());
-    json!({ "name": name, "permissions": permissions, "account": account, "expires": expires })
+    let mut object =
+        json!({ "name": name, "permissions": permissions, "account": account, "expires": expires });
+    for (key, value) in limits.entries() {
+        object["limits"][key] = json!(value);
+    }
+    object
 }

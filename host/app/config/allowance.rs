@@ -1,9 +1,9 @@
 //! Limits of a run whose caller sets none: those of the config, and more for the modules that come
 //! with this program.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 
-use compute_jobs::job::{AMPLE, Allowance, Placement, Policy};
+use compute_jobs::job::{AMPLE, Allowance, Placement, Policy, Tenant, TokenLimits};
 use compute_runner::defaults::RunDefaults;
 use compute_sandbox::limits::Limits;
 use toml::de::DeTable;
@@ -27,6 +27,10 @@ impl Config {
         let timeout_ms =
             or_ample("compute", "timeout_ms", self.compute.timeout_ms, AMPLE.timeout_ms);
         Some(Allowance { limits, timeout_ms }).filter(|allowance| *allowance != AMPLE)
+    }
+
+    pub fn token_limits(&self) -> HashMap<Tenant, TokenLimits> {
+        self.tokens.iter().filter_map(|(name, it)| Some((name.parse().ok()?, it.limits))).collect()
     }
 
     /// Returns the defaults for all runs. A built-in module may use more than an untrusted one.

@@ -67,10 +67,10 @@ impl ConfigFile {
         self.tokens.keys()
     }
 
-    /// Returns a token without its rate and its policy, if it is there and valid.
+    /// Returns a token without its rate, its policy and its limits, if it is there and valid.
     pub fn token(&self, name: &str) -> Option<TokenEntry> {
         let mut entry = self.tokens.get(name)?.as_table()?.clone();
-        entry.retain(|key, _| !SET_BY_HAND.contains(&key));
+        entry.retain(|key, _| !SET_BY_HAND.contains(&key) && key != "limits");
         entry.try_into().ok()
     }
 

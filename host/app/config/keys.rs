@@ -12,7 +12,7 @@ pub const GATE: &str = "gate";
 /// Table of the tokens: one table each, with the token's name as its key.
 const TOKENS: &str = "tokens";
 const TOKEN_KEYS: &[&str] =
-    &["hash", "permissions", "requests_per_second", "policy", "account", "expires"];
+    &["hash", "permissions", "requests_per_second", "policy", "limits", "account", "expires"];
 
 /// Names of tables and keys in a stored config, each with its present name.
 const STORED_NAMES: [(&str, &str); 2] = [("films", "videos"), ("rights", "permissions")];

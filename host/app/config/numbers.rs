@@ -8,8 +8,8 @@ use toml::de::{DeTable, DeValue};
 use super::keys::settings_in;
 use super::{COMMENTED, ConfigProblem};
 
-/// A number of a token's table, which the commented file does not have.
-const REQUESTS_PER_SECOND: &str = "requests_per_second";
+/// The numbers of a token's table that the commented file does not have.
+const TOKEN_NUMBERS: [&str; 2] = ["requests_per_second", "stored_bytes"];
 
 type PlacedNumber = (Range<usize>, u64);
 
@@ -54,7 +54,7 @@ fn collect(
 /// Returns whether the value of `key` is a number. The commented file has a value for each key.
 fn is_number(key: &str) -> bool {
     let is_digit = |value: &str| value.starts_with(|c: char| c.is_ascii_digit());
-    key == REQUESTS_PER_SECOND
+    TOKEN_NUMBERS.contains(&key)
         || settings_in(COMMENTED).any(|(known, value)| known == key && is_digit(value))
 }
 

@@ -24,7 +24,11 @@ fn the_commented_file_shows_the_defaults() {
         Config {
             of_built_in: Some(Allowance { limits, timeout_ms: compute.timeout_ms }),
             compute: ComputeConfig { jobs: Some(2), ..compute },
-            sandbox: SandboxConfig { kept_bytes_max: Some(8 << 30), ..SandboxConfig::default() },
+            sandbox: SandboxConfig {
+                kept_bytes_max: Some(8 << 30),
+                running_bytes_max: Some(16 << 30),
+                ..SandboxConfig::default()
+            },
             serve: Serve {
                 tls_certificate: Some("certificate.pem".into()),
                 tls_key: Some("key.pem".into()),

@@ -1,4 +1,4 @@
-//! `[tokens]`: the tokens of others, and the policy of each.
+//! `[tokens]`: the tokens of others, and the policy and the limits of each.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -6,7 +6,7 @@ use std::num::NonZeroU32;
 use compute_base::digest::Digest;
 use compute_base::text::is_name;
 use compute_interface::access::{Expiry, Permission, Token, TokensError};
-use compute_jobs::job::PolicyChoice;
+use compute_jobs::job::{PolicyChoice, TokenLimits};
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer};
 
@@ -25,6 +25,8 @@ pub struct TokenEntry {
     /// Policy for the slices of this token, as far as a request leaves it open.
     #[serde(default)]
     pub policy: PolicyChoice,
+    #[serde(default, deserialize_with = "read_limits")]
+    pub limits: TokenLimits,
     /// Name of the account that pays for the runs of this token.
     #[serde(default, deserialize_with = "read_account")]
     pub account: Option<String>,
@@ -46,6 +48,11 @@ fn read_account<'de, D: Deserializer<'de>>(from: D) -> Result<Option<String>, D:
     account_name(&String::deserialize(from)?).map(Some).map_err(D::Error::custom)
 }
 
+fn read_limits<'de, D: Deserializer<'de>>(from: D) -> Result<TokenLimits, D::Error> {
+    let limits = TokenLimits::deserialize(from)?;
+    limits.check().map(|()| limits).map_err(D::Error::custom)
+}
+
 /// Reads a time with or without quotes.
 fn read_expiry<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Expiry>, D::Error> {
     let text = match toml::Value::deserialize(from)? {
@@ -59,7 +66,8 @@ fn read_expiry<'de, D: Deserializer<'de>>(from: D) -> Result<Option<Expiry>, D::
 impl TokenEntry {
     pub fn new(hash: Digest, permissions: BTreeSet<Permission>) -> Self {
         let (requests_per_second, policy) = (requests_per_second(), PolicyChoice::default());
-        Self { hash, permissions, requests_per_second, policy, account: None, expires: None }
+        let (limits, account, expires) = Default::default();
+        Self { hash, permissions, requests_per_second, policy, limits, account, expires }
     }
 
     /// Returns the lines for the config, without the rate and the policy.
@@ -70,6 +78,10 @@ impl TokenEntry {
         let mut text = format!("[tokens.\"{name}\"]\nhash = \"{hash}\"\npermissions = [{names}]\n");
         text.extend(self.account.as_ref().map(|account| format!("account = \"{account}\"\n")));
         text.extend(self.expires.map(|expiry| format!("expires = \"{expiry}\"\n")));
+        let limits = Vec::from_iter(self.limits.entries().map(|(key, it)| format!("{key} = {it}")));
+        text.extend(
+            (!limits.is_empty()).then(|| format!("limits = {{ {} }}\n", limits.join(", "))),
+        );
         text
     }
 

@@ -98,8 +98,9 @@ const OF_RUNS: [(&str, &str); 3] = [
 ];
 
 /// Paths whose `POST` runs no guest.
-const FREE: [&str; 9] = [
-    "/v1/modules",
+const FREE: [&str; 10] = [
+    "/rollback",
+    "/recording",
     "/v1/assets",
     "/v1/prices",
     "/v1/courier",

@@ -27,10 +27,17 @@ use super::DataDir;
 use super::fsck::DATABASES;
 use super::required::UNFINISHED_BACKUP;
 
-/// Files that the node builds again, deliveries that it has not acknowledged, and previews and
-/// open write-backs, each of which may be written only once.
-const LEFT_OUT: [&str; 6] =
-    ["ledger.index", "turns", "previews", "write-backs", "proofs.names", "courier/partial"];
+/// Files that the node builds again, deliveries that it has not acknowledged, private recorded
+/// calls, and previews and open write-backs, each of which may be written only once.
+const LEFT_OUT: [&str; 7] = [
+    "recordings",
+    "ledger.index",
+    "turns",
+    "previews",
+    "write-backs",
+    "proofs.names",
+    "courier/partial",
+];
 
 const CONFIG: &str = "config.toml";
 

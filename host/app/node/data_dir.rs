@@ -13,6 +13,7 @@
 //! | `state/ledger`                  | prices, charges, earnings, rewards (`market`)   |
 //! | `state/modules/`                | stored modules (`modules::stored`)              |
 //! | `state/handlers/`               | files and variables of handlers (`handlers`)    |
+//! | `state/recordings/`             | recorded calls of names (`recordings`)          |
 //! | `state/runtimes/`               | records and root trees of runtimes (`agents`)   |
 //! | `state/models/`                 | stored models (`models`)                        |
 //! | `state/parts/`                  | what proofs name by digest (`modules`)          |

@@ -78,12 +78,13 @@ impl Operation for ForgetToken<'_> {
 impl TokenData {
     /// Returns `None` if nothing is stored.
     pub fn counts(&self) -> Option<String> {
-        let TenantData { tasks, proofs, modules, handlers } = self.stored;
+        let TenantData { tasks, proofs, modules, handlers, recordings } = self.stored;
         let all = [
             (tasks, "task"),
             (proofs, "proof"),
             (modules, "module"),
             (handlers, "handler configuration"),
+            (recordings, "recording"),
             (self.sessions, "session"),
         ];
         let present = all.into_iter().filter(|(count, _)| *count > 0);

@@ -25,7 +25,7 @@ pub enum TokenHolder {
 
 impl DataDir {
     /// Adds a token to the config, in place of an expired one of its name. For the same holder, it
-    /// also replaces a valid one, and keeps its account, rate and policy.
+    /// also replaces a valid one, and keeps its account, rate, policy and limits.
     pub(crate) fn add_token(
         &self,
         name: &str,
@@ -42,6 +42,7 @@ impl DataDir {
             None => file.add_token(name, entry)?,
             Some(former) if holder == TokenHolder::Same => {
                 entry.account = entry.account.take().or_else(|| former.account.clone());
+                entry.limits = entry.limits.or(former.limits);
                 file.renew_token(name, entry)?;
             }
             Some(former) => {

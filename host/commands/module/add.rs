@@ -31,7 +31,7 @@ pub fn add(
 }
 
 /// Reads a module, and links it if it is a library. Returns `None` after it has printed a refusal.
-fn read_linked(
+pub fn read_linked(
     file: &Path,
     call: &DriverArgs,
     session: &Session,
@@ -85,19 +85,7 @@ pub fn add_read(
     let added = match added {
         Ok(Ok(added)) => added,
         Ok(Err(report)) => return refused(file, &report, json),
-        Err(error) => match refusal(&error) {
-            Some(problem) if problem.code == "not_a_module" => {
-                bail!("cannot use `{}`: {}", file.display(), problem.detail)
-            }
-            Some(ReceivedProblem { code, detail, report })
-                if code == "not_compilable" || report.is_some() =>
-            {
-                let why = format_args!("`{}` is refused [{code}]: {detail}", file.display());
-                print_error("error", &why);
-                return Ok(ExitStatus::No);
-            }
-            _ => return Err(error),
-        },
+        Err(error) => return not_stored(file, error),
     };
     let digest = added.digest;
     warn_of_weak_confinement(&added.lacks);
@@ -107,8 +95,25 @@ pub fn add_read(
     print_one(json, &object, &format!("{digest}  {shown}"))
 }
 
+/// Reports the error of an upload. A refusal of the module has the exit code 1.
+pub fn not_stored(file: &Path, error: anyhow::Error) -> anyhow::Result<ExitStatus> {
+    match refusal(&error) {
+        Some(problem) if problem.code == "not_a_module" => {
+            bail!("cannot use `{}`: {}", file.display(), problem.detail)
+        }
+        Some(ReceivedProblem { code, detail, report })
+            if code == "not_compilable" || report.is_some() =>
+        {
+            let why = format_args!("`{}` is refused [{code}]: {detail}", file.display());
+            print_error("error", &why);
+            Ok(ExitStatus::No)
+        }
+        _ => Err(error),
+    }
+}
+
 /// Returns the refusal of the node, if that is the error.
-fn refusal(error: &anyhow::Error) -> Option<&ReceivedProblem> {
+pub fn refusal(error: &anyhow::Error) -> Option<&ReceivedProblem> {
     match error.downcast_ref() {
         Some(ApiError::Refused(problem)) => Some(problem),
         _ => None,

@@ -9,8 +9,9 @@ use prometheus::{IntCounterVec, Registry};
 use super::{MetricFamily, registered};
 use crate::base::tenant::Tenant;
 
-/// Limit on tokens with a label of their own. Each adds up to six time series.
-pub const TOKEN_LABELS_MAX: usize = 100;
+/// Limit on tokens with a label of their own: as many as a config can have. Each adds up to seven
+/// time series.
+pub const TOKEN_LABELS_MAX: usize = 1_000;
 
 /// Labels of the node's owner, and of the tokens beyond [`TOKEN_LABELS_MAX`]. A token of the same
 /// name counts with them.

@@ -13,7 +13,7 @@ use compute_interface::log::Routes as _;
 use compute_interface::operation::{FieldLocation, Operation};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
-use compute_interface::schema::DigestSchema;
+use compute_interface::schema::{DigestSchema, NameSchema};
 use compute_sandbox::{Confinement, GateReport};
 use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
@@ -118,6 +118,32 @@ impl RemoveStoredModule {
         }
         Ok(ModuleRemoval { digest, module_removed })
     }
+}
+
+/// Removes the builds of a tenant that have none of its names, except the latest.
+#[derive(Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct PruneBuilds {
+    /// So many builds without a name stay, for a rollback.
+    pub keep: usize,
+    /// Name of the token whose builds are meant; needs the permission `admin`. The default is the
+    /// caller's own.
+    #[param(value_type = Option<NameSchema>)]
+    pub token: Option<String>,
+}
+
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct PrunedBuilds {
+    #[schema(value_type = Vec<DigestSchema>)]
+    pub removed: Vec<Digest>,
+    /// The bytes of the modules that the token still has.
+    pub bytes_left: u64,
+}
+
+impl Operation for PruneBuilds {
+    type Answer = PrunedBuilds;
+    const METHOD: Method = Method::DELETE;
+    const PATH: &str = "/v1/modules";
 }
 
 /// Moves a name back to a stored module.

@@ -44,6 +44,7 @@ pub fn of_stored(error: &StoredError) -> HttpProblem {
         StoredError::NameTaken { .. } | StoredError::NotOwner(_) => 403,
         StoredError::TooMany { .. }
         | StoredError::TooLarge { .. }
+        | StoredError::AboveOwnLimit { .. }
         | StoredError::TooManyAdders { .. } => 507,
         StoredError::NoStore | StoredError::Damaged { .. } => {
             return HttpProblem::of_host(error.code(), error);

@@ -18,19 +18,21 @@ mod list;
 mod view;
 mod owners;
 mod function;
+mod removal;
 
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use compute_base::digest::Digest;
 use compute_base::file_lock;
 use compute_base::storage::Reserve;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use self::earlier::EarlierWorkloads;
 pub use self::error::StoredError;
-use self::files::{delete, read_up_to, sync, write_whole};
+use self::files::{read_up_to, sync, write_whole};
 pub use self::history::{EarlierBuild, NameMove};
 use self::index::ModuleIndex;
 pub use self::list::{Listed, Page};
@@ -38,7 +40,7 @@ use self::record::{ADDERS_MAX, NameRecord, RECORD_BYTES_MAX};
 pub use self::record::{ModuleRecord, tenant_of};
 pub use self::view::ModuleView;
 use super::names::{ModuleKey, ModuleName};
-use crate::job::{BuiltInModule, Tenant, built_in, built_in_named};
+use crate::job::{BuiltInModule, Tenant, TokenLimitTable, built_in, built_in_named};
 
 /// Limits of the store. A module of several adders counts once for each adder.
 #[derive(Clone, Copy, Debug)]
@@ -68,12 +70,15 @@ pub struct StoredModules {
     directory: PathBuf,
     quota: Quota,
     reserve: Option<Reserve>,
+    token_limits: Arc<TokenLimitTable>,
     earlier: Option<EarlierWorkloads>,
     /// The file that each change locks, if other processes change the modules too.
     lock_file: Option<PathBuf>,
-    /// `None` until first use, and after a failed write. Locked by each caller that changes the
-    /// files.
-    index: Mutex<Option<ModuleIndex>>,
+    /// Locked by each caller that changes the files.
+    changing: Mutex<()>,
+    /// `None` until first use, and after a failed write. A change works on a copy, so that no call
+    /// of a module waits for its disk.
+    index: Mutex<Option<Arc<ModuleIndex>>>,
     /// The result of the last scan by [`StoredModules::name_of`], while there is no `index`.
     scanned_for_names: Mutex<Option<ModuleIndex>>,
 }
@@ -88,13 +93,15 @@ pub struct StoredTotals {
 impl StoredModules {
     /// Creates a handle for the modules in `directory`, which is created on first use. No other
     /// process may change it.
-    pub const fn new(directory: PathBuf, quota: Quota) -> Self {
+    pub fn new(directory: PathBuf, quota: Quota) -> Self {
         Self {
             directory,
             quota,
             reserve: None,
+            token_limits: Arc::default(),
             earlier: None,
             lock_file: None,
+            changing: Mutex::default(),
             index: Mutex::new(None),
             scanned_for_names: Mutex::new(None),
         }
@@ -107,6 +114,10 @@ impl StoredModules {
     /// Sets the disk reserve that added modules must leave free.
     pub fn with_reserve(self, reserve: Reserve) -> Self {
         Self { reserve: Some(reserve), ..self }
+    }
+
+    pub fn with_token_limits(self, token_limits: Arc<TokenLimitTable>) -> Self {
+        Self { token_limits, ..self }
     }
 
     /// Lets several processes change the directory. Each change then reads the index again.
@@ -144,7 +155,7 @@ impl StoredModules {
                 self.reserve.as_ref().map_or(Ok(()), |reserve| reserve.check(bytes))?;
             }
             if !has_share {
-                index.reserve(&by, bytes)?;
+                index.reserve(&by, bytes, &self.token_limits)?;
             }
             if !is_whole {
                 write_whole(&self.wasm_path(digest), wasm)?;
@@ -165,7 +176,7 @@ impl StoredModules {
 
     /// Checks whether `by` may currently give this name to a module.
     pub fn check_name(&self, claim: NameClaim<'_>, by: &str) -> Result<(), StoredError> {
-        self.change(|index| check_name(index, claim, &tenant_of(by)))
+        self.inspect(|index| check_name(index, claim, &tenant_of(by)))
     }
 
     fn write_record(&self, digest: &Digest, record: &ModuleRecord) -> Result<(), StoredError> {
@@ -215,9 +226,8 @@ impl StoredModules {
     /// Returns the digest of the module, if it is stored, or if it comes with the program. A stored
     /// module takes precedence over a built-in one of its name.
     pub fn find(&self, key: &ModuleKey) -> Result<Digest, StoredError> {
-        // The files answer during a change, which waits for the disk.
-        let index = self.index.try_lock().filter(|index| index.is_some());
-        let index = index.as_deref().and_then(Option::as_ref);
+        let index = self.latest();
+        let index = index.as_deref();
         let digest = match key {
             ModuleKey::Digest(digest) => Some(*digest),
             ModuleKey::Name(name) => {
@@ -262,61 +272,6 @@ impl StoredModules {
         Ok(read_up_to(&self.name_path(name), NameRecord::BYTES_MAX)?.and_then(NameRecord::parse))
     }
 
-    /// Removes a name, or with a digest a module and all its names, of any adder. An adder is
-    /// removed with its last name, and a module with its last adder. Returns whether it removed
-    /// the module. A running guest is not affected.
-    ///
-    /// With `by`, removes only what that adder added, and with a digest only its own names.
-    pub fn remove(&self, key: &ModuleKey, by: Option<&Tenant>) -> Result<bool, StoredError> {
-        self.change(|index| {
-            let digest = self.find(key)?;
-            let not_found = || StoredError::NotFound(key.clone());
-            let module = index.module(&digest).ok_or_else(not_found)?;
-            let owner_of = |name: &ModuleName| index.named(name).map(|owned| &owned.by);
-            let (names, leaver): (Vec<ModuleName>, Option<Tenant>) = match key {
-                ModuleKey::Name(name) => {
-                    let owner = owner_of(name).ok_or_else(not_found)?;
-                    if by.is_some_and(|by| by != owner) {
-                        return Err(StoredError::NotOwner(key.clone()));
-                    }
-                    (vec![name.clone()], Some(owner.clone()))
-                }
-                ModuleKey::Digest(_) => {
-                    let is_own = |name: &&ModuleName| by.is_none() || owner_of(name) == by;
-                    (module.names.iter().filter(is_own).cloned().collect(), by.cloned())
-                }
-            };
-            if by.is_some_and(|by| names.is_empty() && !module.adders().contains(by)) {
-                return Err(StoredError::NotOwner(key.clone()));
-            }
-            let left: Vec<&ModuleName> =
-                module.names.iter().filter(|name| !names.contains(name)).collect();
-            let record = match &leaver {
-                Some(leaver) if left.iter().any(|name| owner_of(name) == Some(leaver)) => {
-                    module.record.clone()
-                }
-                Some(leaver) => module.record.clone().and_then(|record| record.without(leaver)),
-                None => None,
-            };
-            let (is_removed, bytes) = (record.is_none() && left.is_empty(), module.bytes);
-            for name in &names {
-                delete(&self.name_path(name))?;
-                index.remove_name(name);
-            }
-            sync(&self.directory.join("names"))?;
-            if is_removed {
-                delete(&self.record_path(&digest))?;
-                delete(&self.wasm_path(&digest))?;
-                sync(&self.directory)?;
-                index.remove_module(&digest);
-            } else if let Some(record) = record {
-                self.write_record(&digest, &record)?;
-                index.insert(digest, bytes, Some(record), None);
-            }
-            Ok(is_removed)
-        })
-    }
-
     /// Returns the modules that a tenant has added.
     pub fn added_by(&self, tenant: &Tenant) -> Result<Vec<Digest>, StoredError> {
         self.read_index(|index| {
@@ -325,10 +280,14 @@ impl StoredModules {
         })
     }
 
-    /// Returns the stored amount. Waits for a change in progress. Counts the files if they have not
-    /// been counted yet.
+    /// Returns the bytes of the modules that a tenant has added.
+    pub fn bytes_added_by(&self, tenant: &Tenant) -> Result<u64, StoredError> {
+        self.read_index(|index| index.bytes_of(tenant))
+    }
+
+    /// Returns the stored amount. Counts the files if they have not been counted yet.
     pub fn totals(&self) -> Result<StoredTotals, StoredError> {
-        self.change(|index| Ok(index.totals()))
+        self.inspect(|index| Ok(index.totals()))
     }
 
     /// Returns the names of a module, in order.
@@ -348,8 +307,8 @@ impl StoredModules {
         if let Some(module) = self.workload_of(digest) {
             return Ok(Some(module.name.to_owned()));
         }
-        let (index, mut scanned) = (self.lock(), self.scanned_for_names.lock());
-        let index = match (&*index, &mut *scanned) {
+        let (index, mut scanned) = (self.latest(), self.scanned_for_names.lock());
+        let index = match (index.as_deref(), &mut *scanned) {
             (Some(index), _) => index,
             (None, Some(scanned)) => scanned,
             (None, none) => none.insert(self.scan()?),
@@ -360,9 +319,20 @@ impl StoredModules {
     /// Reads the index. If there is none yet, builds a temporary one and changes no files, because
     /// another process may be using them.
     fn read_index<T>(&self, read: impl FnOnce(&ModuleIndex) -> T) -> Result<T, StoredError> {
-        match &*self.lock() {
-            Some(index) => Ok(read(index)),
+        match self.latest() {
+            Some(index) => Ok(read(&index)),
             None => Ok(read(&self.scan()?)),
+        }
+    }
+
+    /// Reads the index. If there is none yet, builds it as a change does.
+    fn inspect<T>(
+        &self,
+        read: impl FnOnce(&ModuleIndex) -> Result<T, StoredError>,
+    ) -> Result<T, StoredError> {
+        match self.latest() {
+            Some(index) => read(&index),
+            None => self.change(|index| read(index)),
         }
     }
 
@@ -372,13 +342,12 @@ impl StoredModules {
         &self,
         change: impl FnOnce(&mut ModuleIndex) -> Result<T, StoredError>,
     ) -> Result<T, StoredError> {
-        let mut index = self.lock();
-        *self.scanned_for_names.lock() = None;
+        let _changing = self.changing.lock();
         let lock = self.lock_file.as_deref().map(file_lock::hold).transpose();
         let lock = lock.map_err(StoredError::at(&self.directory))?;
-        let result = match &mut *index {
-            Some(index) => change(index),
-            none => {
+        let mut index = match self.latest() {
+            Some(index) => ModuleIndex::clone(&index),
+            None => {
                 let names = self.directory.join("names");
                 DirBuilder::new()
                     .recursive(true)
@@ -386,18 +355,19 @@ impl StoredModules {
                     .create(&names)
                     .map_err(StoredError::at(&names))?;
                 self.remove_leftovers()?;
-                change(none.insert(self.scan()?))
+                self.scan()?
             }
         };
-        if lock.is_some() || matches!(result, Err(StoredError::Io { .. })) {
-            // The index must be read from the files again.
-            *index = None;
-        }
+        let result = change(&mut index);
+        // Otherwise the index must be read from the files again.
+        let is_current = lock.is_none() && !matches!(result, Err(StoredError::Io { .. }));
+        let _former = std::mem::replace(&mut *self.index.lock(), is_current.then(|| index.into()));
+        *self.scanned_for_names.lock() = None;
         result
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<ModuleIndex>> {
-        self.index.lock()
+    fn latest(&self) -> Option<Arc<ModuleIndex>> {
+        self.index.lock().clone()
     }
 
     fn wasm_path(&self, digest: &Digest) -> PathBuf {

@@ -12,7 +12,6 @@ use super::REQUEST_BYTES_MAX;
 use super::fields::{self, unsupported};
 use crate::service::ModelService;
 use crate::store::{ModelRecord, ModelTask};
-use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::pools::RequestMemory;
 use compute_interface::problem::HttpProblem;
@@ -25,9 +24,9 @@ use compute_jobs::job::{
 use compute_runner::defaults::PolicyRefusal;
 use compute_runner::policy_warning::PolicyWarning;
 use compute_runner::{RunAnswer, RunError};
+use compute_tasks::limits::CallerLimits;
 use compute_tasks::routes::remedy::Remedies;
 use compute_tasks::routes::slices::{guest_failed, of_run};
-use compute_tasks::runs::check_limits;
 
 /// Reads a JSON request body. `memory` counts its bytes.
 pub async fn read<T: DeserializeOwned>(
@@ -79,7 +78,7 @@ impl ModelJob {
         args: &[String],
         limits: LimitsChoice,
     ) -> Result<Self, HttpProblem> {
-        let (models, defaults) = (service.models.clone(), service.slices.defaults.clone());
+        let (models, slices) = (service.models.clone(), service.slices.clone());
         let (sender, args) = (caller.clone(), args.join("\0"));
         let find = move || {
             let record = models.find(&name)?;
@@ -94,11 +93,9 @@ impl ModelJob {
                 let detail = format!("the model `{name}` needs a newer version of this node");
                 HttpProblem::new(404, "model_not_found", detail)
             })?;
-            let max = defaults.allowance(&workload);
-            check_limits(&sender, &limits, &max)?;
-            let Allowance { limits, timeout_ms } = limits.or(max);
-            let is_admin = sender.holds(Permission::Admin);
-            let remedies = Remedies { is_admin, max, used: limits.into(), timeout_ms };
+            let allowed = CallerLimits::of(&slices, &sender, &workload);
+            let remedies = Remedies { limits: allowed, used: allowed.grant(&limits)? };
+            let Allowance { limits, timeout_ms } = remedies.used;
             let settings = RunSettings {
                 args: args.into_bytes().into(),
                 assets,

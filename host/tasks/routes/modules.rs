@@ -1,11 +1,10 @@
-//! `/v1/modules`: upload, listing, rollback and removal of modules, and the gate's reports on them.
+//! `/v1/modules`: listing, rollback and removal of modules.
 
 use axum::Json;
-use axum::extract::{Path, Request, State};
-use axum::http::header::{CONTENT_TYPE, HeaderValue, LOCATION};
-use axum::http::{HeaderMap, StatusCode};
+use axum::extract::{Path, State};
+use axum::http::HeaderMap;
+use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use compute_base::blocking::blocking;
 use compute_base::digest::Digest;
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
@@ -14,123 +13,23 @@ use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::response::{ContentLocation, ImmutableContent, with_reservation};
 use compute_interface::schema::{BinarySchema, DigestSchema, NameSchema};
-use compute_interface::spool::BodySpool;
-use compute_jobs::modules::commands::{ModuleRemoval, no_earlier_build};
+use compute_jobs::job::Tenant;
+use compute_jobs::modules::commands::{ModuleRemoval, PruneBuilds, PrunedBuilds, no_earlier_build};
 use compute_jobs::modules::{
-    CompilerPermit, ModuleKey, ModuleName, ModuleRecord, NameClaim, NameMove, NotAName, Page,
-    tenant_of,
+    ModuleKey, ModuleName, ModuleRecord, NameClaim, NameMove, Page, tenant_of,
 };
-use compute_sandbox::FILE_BYTES_MAX;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
 use super::schema::{ModuleBody, ModulePageBody};
-use crate::problems::of_module;
+use crate::handlers::{HandlerError, HandlerSettings};
 use crate::service::SliceService;
-
-/// Media types that an upload may declare. Text is WebAssembly's text format. curl calls all data a
-/// form.
-const UPLOAD_TYPES: [&str; 4] =
-    [negotiate::WASM, negotiate::BYTES, "text/plain", "application/x-www-form-urlencoded"];
-
-/// Longest upload: the longest module that a config can admit. The limit holds for text too.
-const UPLOAD_BYTES_MAX: u64 = FILE_BYTES_MAX;
 
 /// Default number of modules in one page of a list.
 const PAGE_MODULES: usize = 100;
 
 /// Approximate memory for one listed module, as text and while the text is made.
 const LISTED_BYTES: u64 = 2 << 10;
-
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub struct ModuleNameQuery {
-    /// Name for the module, which can be used in place of its digest.
-    #[param(value_type = Option<NameSchema>)]
-    name: Option<ModuleName>,
-}
-
-/// Checks, compiles and stores a module.
-#[utoipa::path(
-    post, path = "/v1/modules", operation_id = "addModule", params(ModuleNameQuery),
-    request_body(content(
-        (BinarySchema = "application/wasm"), (String = "text/plain"),
-        (BinarySchema = "application/octet-stream"),
-        (BinarySchema = "application/x-www-form-urlencoded"),
-    )),
-    responses(
-        (status = 200, body = ModuleBody,
-            description = "The module was stored before; the response is its record."),
-        (status = 201, body = ModuleBody,
-            description = "The module is stored now; the response is its record.",
-            headers(("Location" = String, description = "Path of the module's record."))),
-        (status = 403, description = "The token lacks the permission `upload`, or the name belongs \
-            to another."),
-        (status = 413, description = "The module is longer than this node can admit, or than one \
-            token may hold in memory."),
-        (status = 415, description = "The `Content-Type` is not `application/wasm`, \
-            `application/octet-stream`, `text/plain` or `application/x-www-form-urlencoded` (as \
-            curl calls all data), or the body has a `Content-Encoding`."),
-        (status = 422, description = "The name is invalid, the body is not a module, the gate \
-            refused it (`report` lists the broken rules), or it cannot be compiled."),
-        (status = 429, description = "The token has reached a rate or a share, or too many \
-            modules wait for the compiler; retry after the seconds in `Retry-After`."),
-        (status = 507, description = "The module store or the token's share of it is full, or the \
-            disk has too little free space."),
-    ),
-)]
-pub async fn add(
-    State(service): State<SliceService>,
-    caller: Caller,
-    Parameters(ModuleNameQuery { name }): Parameters<ModuleNameQuery>,
-    request: Request,
-) -> Result<Response, HttpProblem> {
-    caller.require(Permission::Upload)?;
-    if name.as_ref().is_some_and(|name| name.token().is_some()) {
-        return Err(HttpProblem::malformed(format!("`name`: {NotAName}")));
-    }
-    negotiate::check_content_type(request.headers(), &UPLOAD_TYPES)?;
-    let mut memory = service.pools.memory_of(&caller.tenant)?;
-    let spool =
-        BodySpool { pools: &service.pools, owner: &caller.tenant, bytes_max: UPLOAD_BYTES_MAX };
-    let bytes = spool.collect(request, &mut memory).await?;
-    // The wait for a compiler's turn occupies no thread.
-    let turn = service.runner.modules().compiler_permit(&caller.tenant).await;
-    let turn = turn.map_err(|error| of_module(&error))?;
-    blocking(move || store(&service, &caller, name.as_ref(), bytes, turn)).await?
-}
-
-fn store(
-    service: &SliceService,
-    caller: &Caller,
-    name: Option<&ModuleName>,
-    bytes: Vec<u8>,
-    turn: CompilerPermit,
-) -> Result<Response, HttpProblem> {
-    let modules = service.runner.modules();
-    let (view, takes_over) = (service.modules_of(caller)?, caller.may(Permission::Admin));
-    let stored_name = name.map(|name| view.name_to_store(name));
-    let claim = stored_name.as_ref().map(|name| NameClaim { name, takes_over });
-    if let Some(claim) = claim {
-        // Checks the name first, so that no compilation is in vain. The store checks the name again
-        // when it assigns the name.
-        view.stored.check_name(claim, &caller.name())?;
-    }
-    let admitted = modules.prepare_with(&turn, bytes).map_err(|error| of_module(&error))?;
-    drop(turn);
-    let record = ModuleRecord::new(admitted.wasm().len() as u64, service.now_ms(), caller.name());
-    let addition = modules.add(&admitted, claim, &record).map_err(|error| of_module(&error))?;
-    let digest = admitted.digest();
-    let record = view.record(&digest)?;
-    let body = ModuleBody {
-        new: Some(addition.is_new),
-        renamed: Some(addition.renamed),
-        ..describe(digest, record, name.into_iter().cloned().collect())
-    };
-    let status = if addition.is_new { StatusCode::CREATED } else { StatusCode::OK };
-    let location = HeaderValue::try_from(format!("/v1/modules/{digest}"))?;
-    Ok((status, [(LOCATION, location)], Json(body)).into_response())
-}
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
@@ -313,13 +212,55 @@ pub async fn remove(
     response.await?
 }
 
+/// Removes the old builds of a token: those without any of its names, except the latest.
+#[utoipa::path(
+    delete, path = "/v1/modules", operation_id = "pruneModules", params(PruneBuilds),
+    responses(
+        (status = 200, body = PrunedBuilds, description = "The builds that were removed."),
+        (status = 403, description = "The token lacks the permission `upload`, or `admin` for the \
+            builds of another."),
+        (status = 422, description = "`keep` is missing, or a parameter is invalid."),
+    ),
+)]
+pub async fn prune(
+    State(service): State<SliceService>,
+    caller: Caller,
+    Parameters(PruneBuilds { keep, token }): Parameters<PruneBuilds>,
+) -> Result<Json<PrunedBuilds>, HttpProblem> {
+    caller.require(Permission::Upload)?;
+    let tenant = token.map(|name| name.parse::<Tenant>()).transpose();
+    let tenant = tenant.map_err(|error| HttpProblem::malformed(format!("`token`: {error}")))?;
+    let tenant = tenant.unwrap_or_else(|| caller.tenant.clone());
+    if tenant != caller.tenant {
+        caller.require(Permission::Admin)?;
+    }
+    let pools = service.pools.clone();
+    let response = pools.on_disk(&caller.tenant, move || {
+        let modules = service.runner.modules();
+        let stored = modules.store()?;
+        let mut removed = Vec::new();
+        for digest in stored.unnamed_builds(&tenant)?.into_iter().skip(keep) {
+            if stored.remove_unnamed(&digest, &tenant)? {
+                let none = HandlerSettings::default();
+                service.handlers.set(&tenant, &digest, &none, None).map_err(HandlerError::from)?;
+                removed.push(digest);
+            }
+            if !stored.contains(&digest) {
+                modules.remove_code(&digest);
+            }
+        }
+        Ok(Json(PrunedBuilds { removed, bytes_left: stored.bytes_added_by(&tenant)? }))
+    });
+    response.await?
+}
+
 pub fn parse_key(text: &str) -> Result<ModuleKey, HttpProblem> {
     text.parse().map_err(|_| {
         HttpProblem::malformed("name a module by its digest of 64 hexadecimal digits, or by a name")
     })
 }
 
-fn describe(digest: Digest, record: ModuleRecord, names: Vec<ModuleName>) -> ModuleBody {
+pub fn describe(digest: Digest, record: ModuleRecord, names: Vec<ModuleName>) -> ModuleBody {
     ModuleBody {
         digest,
         names,
@@ -330,5 +271,8 @@ fn describe(digest: Digest, record: ModuleRecord, names: Vec<ModuleName>) -> Mod
         earlier: Vec::new(),
         new: None,
         renamed: None,
+        functions: None,
+        warnings: None,
+        trial: None,
     }
 }

@@ -9,10 +9,9 @@ use compute_interface::query::Parameters;
 use compute_interface::schema::SliceIdSchema;
 use compute_jobs::job::{LimitsChoice, Tenant, Workload};
 
+use crate::limits::CallerLimits;
 use crate::queue::TaskId;
-use crate::runs::{
-    CancelRun, ListRuns, MarkRun, RetryRun, RunPage, RunsError, ShowRun, ShownRun, check_limits,
-};
+use crate::runs::{CancelRun, ListRuns, MarkRun, RetryRun, RunPage, RunsError, ShowRun, ShownRun};
 use crate::service::SliceService;
 
 /// Returns the tenant whose runs `caller` asks for: its own, or those of `token`.
@@ -150,12 +149,12 @@ pub async fn resubmit(
     RetryRun { id, gas, timeout_ms, token }: RetryRun,
 ) -> Result<TaskId, HttpProblem> {
     let tenant = tenant_of(&caller, token.as_deref())?;
-    let SliceService { runs, pools, defaults, .. } = service.clone();
+    let (pools, service) = (&service.pools, service.clone());
     let owner = caller.tenant.clone();
     let submit = move || {
-        let task = runs.task_named(&tenant, &id)?.ok_or(RunsError::NoTask(id))?;
+        let task = service.runs.task_named(&tenant, &id)?.ok_or(RunsError::NoTask(id))?;
         let limits = LimitsChoice { gas, timeout_ms, ..LimitsChoice::default() };
-        check_limits(&caller, &limits, &defaults.allowance(&Workload::Stored(task.module)))?;
+        CallerLimits::of(&service, &caller, &Workload::Stored(task.module)).grant(&limits)?;
         Ok(task.queue.retry(&tenant, &task.id, limits)?)
     };
     pools.on_disk(&owner, compute_market::carry(submit)).await?

@@ -21,6 +21,7 @@ use utoipa::{PartialSchema, ToSchema};
 
 pub use self::proof::ProofSchema;
 use crate::runs::RunState;
+use crate::trial::TrialReport;
 
 /// Record of a stored module.
 #[derive(Serialize, ToSchema)]
@@ -50,6 +51,19 @@ pub struct ModuleBody {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(value_type = Option<DigestSchema>)]
     pub renamed: Option<Option<Digest>>,
+    /// The functions of a component that a job can invoke. Only the response to an upload has this
+    /// field, and `warnings`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub functions: Option<Vec<String>>,
+    /// Reasons why the module may not run as its author expects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub warnings: Option<Vec<String>>,
+    /// The result of `if_equal`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    pub trial: Option<TrialReport>,
 }
 
 /// Page of the list of modules.

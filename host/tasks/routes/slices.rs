@@ -19,16 +19,13 @@ use axum::response::{IntoResponse, Response};
 use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::body::{content_length, is_form};
-use compute_interface::disk::of_storage;
 use compute_interface::interim::InterimSender;
 use compute_interface::negotiate::{self, ResponseFormat};
 use compute_interface::problem::HttpProblem;
 use compute_interface::query::Parameters;
 use compute_interface::response::{ContentLocation, ImmutableContent};
 use compute_interface::schema::{BinarySchema, NameSchema, SliceIdSchema};
-use compute_jobs::job::{
-    NotASliceId, RunOptions, RunRequest, RunSettings, SliceError, SliceId, Tenant,
-};
+use compute_jobs::job::{NotASliceId, RunOptions, RunRequest, RunSettings, SliceId, Tenant};
 use compute_proof::SliceProof;
 use compute_runner::{RunAnswer, RunError, RunPart, RunResult, StreamingRun};
 use data_encoding::BASE64;
@@ -40,7 +37,8 @@ use self::query::{RequestHead, SliceQuery};
 use self::upload::{ReceivedSlice, RunSink, Upload};
 use super::remedy::Remedies;
 use super::schema::{ProofSchema, RunBody, SliceFormSchema, TaskBody};
-use crate::problems::{of_job, of_module};
+use crate::problems::of_job;
+pub use crate::problems::of_run;
 use crate::service::SliceService;
 use crate::slice_tasks::SliceJob;
 
@@ -115,7 +113,7 @@ pub async fn run(
     let response = if negotiate::prefers_async(request.headers()) {
         enqueue(&service, head, request).await
     } else {
-        let remedies = head.remedies(&caller);
+        let remedies = head.remedies;
         run_now(&service, head, request, &remedies).await
     };
     Ok((warning, response?).into_response())
@@ -420,28 +418,4 @@ pub async fn proof(
 
 pub fn of_run_with(error: &RunError, remedies: &Remedies) -> HttpProblem {
     of_run(error).with(|body| body.detail = remedies.in_message(&body.detail).into())
-}
-
-/// Returns the response to a request whose run failed.
-pub fn of_run(error: &RunError) -> HttpProblem {
-    let (status, code) = match error {
-        RunError::SliceIdConflict(_) => (409, error.code()),
-        RunError::Module(error) => return of_module(error),
-        RunError::Slice(SliceError::TooLarge { .. }) => (413, error.code()),
-        RunError::Job(error) => return of_job(error),
-        RunError::Store(cause) => return of_storage(error.code(), cause),
-        RunError::Payment(error) => return error.into(),
-        RunError::Busy => {
-            return HttpProblem::new(429, "busy", error.to_string())
-                .after(Some(HttpProblem::BUSY_RETRY));
-        }
-        RunError::TooFewOwners => {
-            return HttpProblem::new(503, error.code(), error.to_string())
-                .after(Some(HttpProblem::BUSY_RETRY));
-        }
-        RunError::Sandbox(_) if error.code() == "deadline" => (504, error.code()),
-        RunError::Sandbox(_) if error.code() == "memory_limit_too_high" => (422, error.code()),
-        _ => return HttpProblem::of_host(error.code(), error),
-    };
-    HttpProblem::new(status, code, error.to_string())
 }

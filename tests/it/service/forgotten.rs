@@ -1,10 +1,9 @@
 //! `node token forget`.
 
-use std::process::Command;
-
+use super::customers::files_with;
 use crate::support::fixtures::{COPY, ENDLESS};
 use crate::support::seller::{Seller, new_bearer};
-use crate::support::{TestNode, Workplace, wait_until};
+use crate::support::{TestNode, wait_until};
 
 const PERMISSIONS: &str = "--permission run --permission upload";
 
@@ -38,11 +37,6 @@ fn store(node: &TestNode, bearer: &str, secret: &str) -> Vec<String> {
     }
     paths.extend(["/v1/runs/first", "/v1/modules/own", "/v1/modules/shared"].map(str::to_owned));
     paths
-}
-
-fn files_with(here: &Workplace, text: &str) -> String {
-    let found = Command::new("grep").args(["-rlF", text]).arg(here.path("node-data")).output();
-    String::from_utf8(found.unwrap().stdout).unwrap()
 }
 
 #[test]

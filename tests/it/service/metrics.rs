@@ -88,7 +88,8 @@ fn each_kind_of_request_is_counted_in_its_metric() {
             .0
             .lines()
             .find_map(|line| line.strip_prefix("node_module_info{module=")?.strip_suffix(&*named));
-        format!("node_module_runs_total{{module={},result=\"{result}\"}}", module.unwrap())
+        let labels = format!("name=\"{name}\",result=\"{result}\",token=\"owner\"");
+        format!("node_module_runs_total{{module={},{labels}}}", module.unwrap())
     };
     for (series, value) in [
         (r#"node_slices_total{outcome="done",source="run",workload="transcode"}"#, 2.0),

@@ -9,6 +9,9 @@ use compute_base::storage::StorageError;
 use super::record::ADDERS_MAX;
 use crate::modules::names::{ModuleKey, ModuleName};
 
+const PRUNE: &str = "remove old builds with `node module prune` (`DELETE /v1/modules?keep=N`), or \
+    raise the limit";
+
 #[derive(Debug, thiserror::Error)]
 pub enum StoredError {
     #[error("cannot use `{}`: {cause}", path.display())]
@@ -21,14 +24,19 @@ pub enum StoredError {
     Damaged { path: PathBuf, digest: Digest },
     #[error(
         "{count} modules are stored, and your share of `modules.modules_max` ({max}) is used up; \
-        remove some modules, or raise the limit"
+        {PRUNE}"
     )]
     TooMany { count: u64, max: u64 },
     #[error(
         "{bytes} bytes of modules are stored, and {more} more exceed your share of \
-        `modules.bytes_max` ({max}); remove some modules, or raise the limit"
+        `modules.bytes_max` ({max}); {PRUNE}"
     )]
     TooLarge { bytes: u64, more: u64, max: u64 },
+    #[error(
+        "this token has {bytes} bytes of modules, and {more} more exceed its `stored_bytes` \
+        ({max}); {PRUNE}"
+    )]
+    AboveOwnLimit { bytes: u64, more: u64, max: u64 },
     #[error("{max} tokens have added the module `{digest}`, which is the maximum; use it without \
     adding it", max = ADDERS_MAX)]
     TooManyAdders { digest: Digest },
@@ -47,9 +55,10 @@ impl StoredError {
             Self::Io { .. } | Self::NoStore => "module_store",
             Self::NotFound(_) => "no_such_module",
             Self::Damaged { .. } => "module_damaged",
-            Self::TooMany { .. } | Self::TooLarge { .. } | Self::TooManyAdders { .. } => {
-                "module_quota"
-            }
+            Self::TooMany { .. }
+            | Self::TooLarge { .. }
+            | Self::AboveOwnLimit { .. }
+            | Self::TooManyAdders { .. } => "module_quota",
             Self::NoSpace(_) => "no_space",
             Self::NameTaken { .. } | Self::NotOwner(_) => "forbidden",
         }

@@ -37,7 +37,7 @@ pub struct NameMove {
 /// A line of the history.
 pub struct HistoryLine {
     pub digest: Digest,
-    replaced_unix_ms: u64,
+    pub(super) replaced_unix_ms: u64,
 }
 
 impl HistoryLine {
@@ -104,6 +104,23 @@ impl StoredModules {
             self.read_stored(&digest)?;
             let renamed = self.assign_name(index, name, &digest, &owner, now_ms)?;
             Ok(Some(NameMove { digest, renamed }))
+        })
+    }
+
+    /// Moves a name of `by` from the first build to the second. Returns false if the name has
+    /// another build by now, or the second one is gone.
+    pub fn replace_build(
+        &self,
+        name: &ModuleName,
+        [from, to]: [Digest; 2],
+        by: &str,
+        now_ms: u64,
+    ) -> Result<bool, StoredError> {
+        self.change(|index| {
+            if index.named(name).is_none_or(|it| it.digest != from) || index.module(&to).is_none() {
+                return Ok(false);
+            }
+            self.assign_name(index, name, &to, by, now_ms).map(|_| true)
         })
     }
 

@@ -8,10 +8,11 @@ use compute_base::shares::Shares;
 
 use super::record::{ModuleRecord, NameRecord, tenant_of};
 use super::{Quota, StoredError, StoredTotals};
-use crate::job::Tenant;
+use crate::job::{Tenant, TokenLimitTable};
 use crate::modules::names::ModuleName;
 
 /// All modules and names of a directory. It is read again after a failed write.
+#[derive(Clone)]
 pub struct ModuleIndex {
     quota: Quota,
     totals: StoredTotals,
@@ -22,6 +23,7 @@ pub struct ModuleIndex {
     bytes: Shares<Tenant>,
 }
 
+#[derive(Clone)]
 pub struct Module {
     /// Size of the module's file.
     pub bytes: u64,
@@ -86,17 +88,49 @@ impl ModuleIndex {
         self.names.get(name)
     }
 
-    /// Reserves a share for a module that `by` is about to add.
-    pub fn reserve(&mut self, by: &Tenant, bytes: u64) -> Result<(), StoredError> {
-        let StoredTotals { modules: count, bytes: stored } = self.totals;
-        let quota = self.quota;
-        self.counts
-            .reserve(by, 1)
-            .map_err(|_| StoredError::TooMany { count, max: quota.modules_max })?;
-        self.bytes.reserve(by, bytes).map_err(|_| {
-            self.counts.release(by, 1);
-            StoredError::TooLarge { bytes: stored, more: bytes, max: quota.bytes_max }
+    /// Returns the names of a module that a tenant has set, or that are private to it.
+    pub fn names_by<'a>(
+        &'a self,
+        digest: &Digest,
+        tenant: &'a Tenant,
+    ) -> impl Iterator<Item = &'a ModuleName> + use<'a> {
+        let names = self.module(digest).into_iter().flat_map(|module| &module.names);
+        names.filter(|name| {
+            self.named(name).is_some_and(|named| named.by == *tenant)
+                || name.token().is_some_and(|token| tenant.token() == Some(token))
         })
+    }
+
+    pub fn bytes_of(&self, tenant: &Tenant) -> u64 {
+        self.bytes.held_by(tenant)
+    }
+
+    /// Reserves a share for a module that `by` is about to add. A token's own limit replaces the
+    /// rule of [`fits_beside_others`] for its bytes.
+    pub fn reserve(
+        &mut self,
+        by: &Tenant,
+        bytes: u64,
+        limits: &TokenLimitTable,
+    ) -> Result<(), StoredError> {
+        let StoredTotals { modules: count, bytes: stored } = self.totals;
+        let Quota { modules_max, bytes_max } = self.quota;
+        let (own_max, held) = (limits.of(by).stored_bytes, self.bytes.held_by(by));
+        if let Some(max) = own_max.filter(|max| held + bytes > *max) {
+            return Err(StoredError::AboveOwnLimit { bytes: held, more: bytes, max });
+        }
+        let tokens = if by.token().is_some() { limits.tokens() as u64 } else { 1 };
+        let fits = fits_beside_others(&self.counts, by, 1, modules_max, tokens);
+        if !fits || self.counts.reserve(by, 1).is_err() {
+            return Err(StoredError::TooMany { count, max: modules_max });
+        }
+        let fits =
+            own_max.is_some() || fits_beside_others(&self.bytes, by, bytes, bytes_max, tokens);
+        if !fits || self.bytes.reserve(by, bytes).is_err() {
+            self.counts.release(by, 1);
+            return Err(StoredError::TooLarge { bytes: stored, more: bytes, max: bytes_max });
+        }
+        Ok(())
     }
 
     /// Inserts a module that is on disk. `reserved` is the tenant whose share is reserved already.
@@ -160,4 +194,16 @@ impl ModuleIndex {
             module.names.remove(name);
         }
     }
+}
+
+/// The first half of the store is for anybody, and the second for tokens within their equal share.
+/// So the old builds of a few tokens cannot fill it for many.
+fn fits_beside_others(
+    used: &Shares<Tenant>,
+    by: &Tenant,
+    more: u64,
+    max: u64,
+    tokens: u64,
+) -> bool {
+    used.reserved() + more <= max / 2 || used.held_by(by) + more <= max / tokens.max(1)
 }

@@ -63,7 +63,7 @@ impl StoredModules {
 
     /// Returns the first `max` modules after `after`, in the order of their digests.
     pub fn page(&self, after: Option<&Digest>, max: usize) -> Result<Page, StoredError> {
-        let page = match &*self.lock() {
+        let page = match self.latest().as_deref() {
             Some(index) => index
                 .modules_after(after)
                 .take(max)

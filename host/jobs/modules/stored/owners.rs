@@ -32,6 +32,11 @@ impl StoredModules {
         Ok(owners)
     }
 
+    /// Returns whether a tenant has a name for a module.
+    pub fn is_named_by(&self, digest: &Digest, tenant: &Tenant) -> Result<bool, StoredError> {
+        self.read_index(|index| index.names_by(digest, tenant).next().is_some())
+    }
+
     /// Returns true only if a module was stored before `time`, and has kept its adders since. A
     /// record that was written long after the addition may be a copy, whose time says nothing.
     pub fn has_same_adders_since(&self, digest: &Digest, time: SystemTime) -> bool {

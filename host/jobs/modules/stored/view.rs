@@ -74,9 +74,17 @@ impl ModuleView<'_> {
         })
     }
 
+    /// Returns the first name of a stored module, or the name of a built-in one.
+    pub fn name_of(&self, digest: &Digest) -> Option<String> {
+        match self.stored.workload_of(digest) {
+            Some(module) => Some(module.name.to_owned()),
+            None => self.names_of(digest).ok()?.first().map(ToString::to_string),
+        }
+    }
+
     /// Returns the first `max` modules after `after`, in the order of their digests.
     pub fn page(&self, after: Option<&Digest>, max: usize) -> Result<Page, StoredError> {
-        let page = self.stored.change(|index| {
+        let page = self.stored.inspect(|index| {
             let modules = index.modules_after(after).filter(|(_, module)| self.sees(module));
             let named = |(digest, module): (&Digest, _)| (*digest, self.names(index, module));
             Ok(modules.take(max).map(named).collect())
@@ -90,7 +98,7 @@ impl ModuleView<'_> {
         let added = |module: &Module| {
             module.record.as_ref().map_or(u64::MAX, |record| record.added_unix_ms)
         };
-        let (newest, totals) = self.stored.change(|index| {
+        let (newest, totals) = self.stored.inspect(|index| {
             let mut modules: Vec<_> = index.modules().filter(|(_, one)| self.sees(one)).collect();
             let bytes = modules.iter().map(|(_, module)| module.bytes).sum();
             let totals = StoredTotals { modules: modules.len() as u64, bytes };

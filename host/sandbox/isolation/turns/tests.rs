@@ -96,7 +96,9 @@ fn the_end_of_a_run_passes_its_turn_on() {
 #[test]
 fn the_tenant_that_uses_most_memory_loses_its_largest_run() {
     let mut machine = Machine::new(4, 100, u64::MAX, 9);
-    [("a", 40), ("b", 30), ("b", 35), ("c", 5)].map(|(tenant, it)| machine.start(tenant, it));
+    for (tenant, bytes) in [("a", 40), ("b", 30), ("b", 35), ("c", 5)] {
+        machine.start(tenant, bytes);
+    }
     machine.advance(100);
     assert_eq!(machine.with_status(TurnStatus::Refused), [2]);
 }
@@ -104,7 +106,9 @@ fn the_tenant_that_uses_most_memory_loses_its_largest_run() {
 #[test]
 fn a_shortage_ends_idle_workers_first_and_leaves_a_run_a_core() {
     let mut machine = Machine::new(2, u64::MAX, 0, 5);
-    [("a", 1), ("b", 4), ("c", 2), ("d", 3)].map(|(tenant, it)| machine.start(tenant, it));
+    for (tenant, bytes) in [("a", 1), ("b", 4), ("c", 2), ("d", 3)] {
+        machine.start(tenant, bytes);
+    }
     machine.advance(10);
     assert_eq!(machine.with_status(TurnStatus::Refused), [0; 0]);
     machine.advance(100);

@@ -25,7 +25,6 @@ use self::request::HandlerRequest;
 pub use self::saved::{ResponseJob, SavedResponse};
 use super::query::RequestHead;
 use super::{bytes_of, headers_of, of_guest, of_run_with};
-use crate::handlers::HandlerError;
 use crate::routes::modules::parse_key;
 use crate::service::SliceService;
 
@@ -47,7 +46,7 @@ pub async fn call(
     let module = percent_decode_str(handled.module()).decode_utf8_lossy().into_owned();
     let owners = service.modules_of(&caller)?.owners_meant(&parse_key(&module)?)?;
     let head = RequestHead::of_module(&service, &caller, module)?;
-    let (remedies, owner) = (head.remedies(&caller), &caller.tenant);
+    let (remedies, owner) = (head.remedies, &caller.tenant);
     let _run = service.pools.runs.reserve(owner, 1)?;
     let mut memory = service.pools.memory_of(owner)?;
     let spool = BodySpool { pools: &service.pools, owner, bytes_max: service.upload_bytes_max };
@@ -60,8 +59,11 @@ pub async fn call(
     let slice = Slice::from_bytes(slice).with_names(head.names.clone());
     let (job, options) = head.with_body(Vec::new(), Vec::new())?;
     let mut request = RunRequest { job, slice, options };
-    block_in_place(|| service.handlers.apply(&owners, &mut request, service.now_ms()))
-        .map_err(|error| of_settings(&error))?;
+    block_in_place(|| service.handlers.apply(&owners, &mut request, service.now_ms()))?;
+    for owner in &owners {
+        let limits = service.runner.modules().token_limits().of(owner);
+        limits.lower(&mut request.job.settings.limits, &mut request.options.timeout);
+    }
     let ran = service.runner.run_for_output(request).await;
     // Frees the memory of the request before the response reserves its own.
     drop(memory);
@@ -84,12 +86,4 @@ pub async fn call(
         }
     }
     Ok((warning, response).into_response())
-}
-
-fn of_settings(error: &HandlerError) -> HttpProblem {
-    match error {
-        HandlerError::Unassigned => HttpProblem::new(503, "not_configured", error.to_string()),
-        HandlerError::SeveralOwners => HttpProblem::new(409, "several_owners", error.to_string()),
-        HandlerError::Io(_) => HttpProblem::of_host("storage_failed", error),
-    }
 }

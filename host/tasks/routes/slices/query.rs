@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use axum::http::Uri;
 use compute_built_in::{AssetNames, Conventions, UploadedFile};
-use compute_interface::access::Permission;
 use compute_interface::auth::Caller;
 use compute_interface::problem::HttpProblem;
 use compute_interface::query;
@@ -25,11 +24,11 @@ use utoipa::IntoParams;
 use utoipa::openapi::path::{Parameter, ParameterIn};
 
 use super::upload::FormAsset;
+use crate::limits::CallerLimits;
 use crate::problems::of_job;
 use crate::routes::modules::parse_key;
 use crate::routes::remedy::Remedies;
 use crate::routes::schema::ReferenceWorkloadSchema;
-use crate::runs::check_limits;
 use crate::service::SliceService;
 
 /// Query of a request to run a slice.
@@ -105,8 +104,7 @@ pub struct RequestHead {
     asset_names: Vec<String>,
     /// Whether the failure of the guest is an error.
     pub must_succeed: bool,
-    /// Limits of a run of the module, unless the request sets lower ones.
-    allowance: Allowance,
+    pub remedies: Remedies,
     modules: Arc<Modules>,
 }
 
@@ -119,9 +117,9 @@ impl SliceQuery {
     ) -> Result<RequestHead, HttpProblem> {
         let Self { guest, world, limits, policy } = self;
         let workload = guest.workload(service, caller)?;
-        let allowance = service.defaults.allowance(&workload);
-        check_limits(caller, &limits, &allowance)?;
-        let Allowance { limits, timeout_ms } = limits.or(allowance);
+        let allowed = CallerLimits::of(service, caller, &workload);
+        let remedies = Remedies { limits: allowed, used: allowed.grant(&limits)? };
+        let Allowance { limits, timeout_ms } = remedies.used;
         let id = guest.id.map(|id| id.parse::<SliceId>()).transpose();
         let SliceService { defaults, runner, .. } = service;
         let warning = PolicyWarning::of_job(defaults, &caller.tenant, &policy, runner);
@@ -156,7 +154,7 @@ impl SliceQuery {
             args,
             asset_names,
             must_succeed,
-            allowance,
+            remedies,
             modules,
         })
     }
@@ -182,17 +180,6 @@ impl GuestQuery {
 }
 
 impl RequestHead {
-    /// Returns the remedies for `caller` at a limit of the run.
-    pub fn remedies(&self, caller: &Caller) -> Remedies {
-        let timeout = self.options.timeout.unwrap_or(Duration::MAX);
-        Remedies {
-            is_admin: caller.holds(Permission::Admin),
-            max: self.allowance,
-            used: self.job.settings.limits.into(),
-            timeout_ms: u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX),
-        }
-    }
-
     /// Parses the query of a request, and finds its module. Refuses everything that the query alone
     /// shows to be wrong.
     pub fn read(service: &SliceService, caller: &Caller, uri: &Uri) -> Result<Self, HttpProblem> {
