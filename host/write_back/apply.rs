@@ -20,6 +20,14 @@ use compute_base::storage::digest_of;
 const CHANGED: &str = "the user may have changed it meanwhile";
 const GONE: &str = "its directory is gone";
 
+/// A file that is as planned is this transaction's own work only after a kill. Otherwise another
+/// program has made the same change, and one of the two would be lost.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ApplyPass {
+    First,
+    Resumed,
+}
+
 /// The paths that were changed, and the reasons why others were not.
 #[derive(Default)]
 struct PlanProgress<'a> {
@@ -31,6 +39,10 @@ impl TargetHandles<'_> {
     /// Makes each change that is still possible, and drops the others from the plan. A failure is
     /// only a note, because it would otherwise block each later call.
     pub fn apply(&self, plan: &mut WritePlan) -> Vec<String> {
+        self.apply_as(plan, ApplyPass::First)
+    }
+
+    pub(crate) fn apply_as(&self, plan: &mut WritePlan, pass: ApplyPass) -> Vec<String> {
         // Removals come last unless they make room, so that a moved file is always visible.
         let removals = plan.changes.iter().rev().filter(|(_, it)| it.after.is_none());
         let (early, late): (Vec<_>, Vec<_>) = removals.partition(|(path, _)| plan.makes_room(path));
@@ -40,12 +52,12 @@ impl TargetHandles<'_> {
 
         let mut progress = PlanProgress::default();
         for (path, change) in early.into_iter().chain(writes) {
-            progress.add(path, self.make(path, change));
+            progress.add(path, self.make(path, change, pass));
         }
         let is_write_missing = progress.failures.keys().any(|path| !plan.removes(path));
         let remove = |path, change| match is_write_missing {
             true => Err(anyhow!("it may be part of a move")),
-            false => self.make(path, change),
+            false => self.make(path, change, pass),
         };
         for (path, change) in files {
             progress.add(path, remove(path, change));
@@ -72,7 +84,7 @@ impl TargetHandles<'_> {
     }
 
     /// Returns false if the change was made before.
-    fn make(&self, path: &str, change: &PathChange) -> anyhow::Result<bool> {
+    fn make(&self, path: &str, change: &PathChange, pass: ApplyPass) -> anyhow::Result<bool> {
         (self.at_kill_point)();
         let entry = match self.entry(path)? {
             None if change.after.is_none() => return Ok(false),
@@ -82,7 +94,7 @@ impl TargetHandles<'_> {
             (true, None) => self.remove_directory(path, &entry),
             (true, Some(_)) => self.make_directory(&entry, change),
             (false, after) if after == change.before => touch(&entry, change),
-            (false, _) => displace(&self.slot(path, change).context(GONE)?),
+            (false, _) => displace(&self.slot(path, change).context(GONE)?, pass),
         }
     }
 
@@ -152,19 +164,20 @@ fn touch(entry: &EntryHandle, change: &PathChange) -> anyhow::Result<bool> {
     Ok(true)
 }
 
-fn displace(slot: &Slot<'_>) -> anyhow::Result<bool> {
+fn displace(slot: &Slot<'_>, pass: ApplyPass) -> anyhow::Result<bool> {
     let change = slot.change;
     let found = slot.place()?.status();
     let identity = found.as_ref().map(EntryStatus::identity);
     if identity != change.examined || found.is_some() != change.before.is_some() {
         // A directory may have taken the name of a removed file.
         let is_removed = change.after.is_none() && found.is_some_and(|it| it.is_directory());
-        ensure!(is_removed || slot.is_in_place(), CHANGED);
+        ensure!(is_removed || pass == ApplyPass::Resumed && slot.is_in_place(), CHANGED);
         return Ok(false);
     }
     (slot.at_kill_point)();
     if !(change.is_followed && append(slot)?) {
         slot.make_change()?;
+        ensure!(!slot.has_displaced_its_equal(), CHANGED);
     }
     Ok(true)
 }

@@ -1,12 +1,13 @@
 //! `PlanRecords`: the transactions of commands, which have no journal of their own.
 //!
 //! Commands take turns by the lock in `state/write-backs/`, so that none passes its checks while
-//! another one renames. The plan there is `prepared` until the commit, which renames it to
-//! `committed`.
+//! another one renames. Those of different data directories take turns by a lock on their target.
+//! The recorded plan is `prepared` until the commit, which renames it to `committed`.
 
-use std::fs::{self, File};
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
 use serde::{Deserialize, Serialize};
@@ -25,6 +26,10 @@ const COMMITTED: &str = "committed";
 
 /// Limit on a record: the world's limit on changed paths, with the modes of each.
 const RECORD_BYTES_MAX: u64 = 256 << 20;
+
+/// Longest wait for the lock on a target, which any program can hold, and the time between tries.
+const TARGET_WAIT: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(2);
 
 pub struct PlanRecords {
     directory: PathBuf,
@@ -126,6 +131,7 @@ impl WriteTurn<'_> {
         view: &dyn GuestView,
         contents: &NewContents<'_>,
     ) -> anyhow::Result<Result<Vec<String>, WriteRefusal>> {
+        let _target_lock = lock_target(&target.directory, view);
         let (records, handles) = (self.records, target.handles());
         let context = || records.cannot_write();
         let [prepared, committed] = [PREPARED, COMMITTED].map(|name| records.directory.join(name));
@@ -153,4 +159,16 @@ impl WriteTurn<'_> {
         records.remove(&committed).with_context(context)?;
         Ok(Ok(notes))
     }
+}
+
+/// Without this lock, a conflict is still found, but perhaps only after the commit.
+fn lock_target(directory: &Path, view: &dyn GuestView) -> Option<File> {
+    let (file, began) = (File::open(directory).ok()?, Instant::now());
+    while matches!(file.try_lock(), Err(TryLockError::WouldBlock))
+        && began.elapsed() < TARGET_WAIT
+        && !view.is_interrupted()
+    {
+        std::thread::sleep(POLL_EVERY);
+    }
+    Some(file)
 }

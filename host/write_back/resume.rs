@@ -4,7 +4,7 @@
 
 use std::collections::HashSet;
 
-use super::apply::append;
+use super::apply::{ApplyPass, append};
 use super::entry::EntryHandle;
 use super::handles::TargetHandles;
 use super::open_files::OpenInodes;
@@ -27,7 +27,7 @@ impl TargetHandles<'_> {
         let lacks_identity = |it: &PathChange| it.before.is_some() && it.examined.is_none();
         if plan.changed_files().any(|(_, it)| lacks_identity(it) || it.staged.is_none()) {
             self.adopt(plan, contents);
-            return self.apply(plan);
+            return self.apply_as(plan, ApplyPass::Resumed);
         }
         let open = self.open_inodes();
         let mut notes = WriteRefusal::default();
@@ -44,7 +44,7 @@ impl TargetHandles<'_> {
             }
         }
         if overtaken.is_empty() {
-            return self.apply(plan);
+            return self.apply_as(plan, ApplyPass::Resumed);
         }
         let why = "because these files or their hidden copies have changed since";
         let changed = format!("{why}: {}", first_of(&overtaken));

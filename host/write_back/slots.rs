@@ -64,6 +64,14 @@ impl Slot<'_> {
         found.digest.is_some() && found.digest == self.change.after
     }
 
+    /// Returns whether another program has put the new content there just before the change.
+    pub fn has_displaced_its_equal(&self) -> bool {
+        let modified = self.hidden.status().map(|found| found.identity().modified);
+        self.change.after.is_some()
+            && modified != self.change.examined.map(|it| it.modified)
+            && self.hidden.digest() == self.change.after
+    }
+
     pub fn make_change(&self) -> anyhow::Result<()> {
         self.swap(self.change.after.is_some(), self.change.before.is_some())
     }

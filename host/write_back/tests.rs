@@ -39,6 +39,19 @@ thread_local! {
 
 struct SeesAll {
     is_interrupted: fn() -> bool,
+    /// The paths that the guest changes when it runs again.
+    again: Option<&'static [&'static str]>,
+}
+
+const CALM: SeesAll = SeesAll { is_interrupted: || false, again: None };
+
+fn plan_of(is_planned: impl Fn(&str) -> bool) -> WritePlan {
+    let mut plan = WritePlan::default();
+    for (path, before, after) in CHANGES.into_iter().filter(|change| is_planned(change.0)) {
+        let [before, after] = [before, after].map(|it| Some(Digest::of(it?.as_bytes())));
+        plan.changes.insert(path.into(), PathChange { before, after, ..Default::default() });
+    }
+    plan
 }
 
 impl GuestView for SeesAll {
@@ -48,6 +61,10 @@ impl GuestView for SeesAll {
 
     fn forbids(&self, _: &str) -> Option<String> {
         None
+    }
+
+    fn plan_again(&self) -> anyhow::Result<Option<WritePlan>> {
+        Ok(self.again.map(|paths| plan_of(|path| paths.contains(&path))))
     }
 
     fn is_interrupted(&self) -> bool {
@@ -74,15 +91,11 @@ impl TestProject {
 
     /// Returns `None` after a kill, and else whether all changes were made.
     fn write(&self, at_point: impl FnMut() + 'static) -> Option<bool> {
-        self.write_in(&SeesAll { is_interrupted: || false }, at_point)
+        self.write_in(&CALM, at_point)
     }
 
     fn write_in(&self, view: &SeesAll, at_point: impl FnMut() + 'static) -> Option<bool> {
-        let mut plan = WritePlan::default();
-        for (path, before, after) in CHANGES {
-            let [before, after] = [before, after].map(|it| Some(Digest::of(it?.as_bytes())));
-            plan.changes.insert(path.into(), PathChange { before, after, ..Default::default() });
-        }
+        let plan = plan_of(|_| true);
         let contents = CHANGES.iter().filter_map(|it| it.2).map(str::as_bytes).collect();
         let target = self.records.target(self.top.clone());
         let write = || self.records.turn().unwrap().write(&target, plan, view, &contents).unwrap();
@@ -237,7 +250,7 @@ fn a_record_without_identities_writes_but_removes_nothing() {
 #[test]
 fn an_interrupt_before_the_commit_changes_nothing() {
     thread_local!(static IS_RAISED: std::cell::Cell<bool> = const { std::cell::Cell::new(false) });
-    let view = SeesAll { is_interrupted: || IS_RAISED.get() };
+    let view = SeesAll { is_interrupted: || IS_RAISED.get(), ..CALM };
     let commit = CHANGES.len();
     for point in 0..=commit {
         let project = TestProject::new();
@@ -250,14 +263,18 @@ fn an_interrupt_before_the_commit_changes_nothing() {
 }
 
 #[test]
-fn the_same_changes_of_another_command_are_no_conflict() {
+fn the_same_changes_of_another_command_are_no_conflict_if_the_guest_then_leaves_them() {
     let project = TestProject::new();
     let top = &project.top;
     fs::write(top.join(".c"), "new c").unwrap();
     fs::write(top.join("a"), "new a").unwrap();
     fs::remove_file(top.join("b")).unwrap();
     fs::remove_dir_all(top.join("d")).unwrap();
-    assert_eq!(project.write(|| {}), Some(true));
+    const PATHS: [&str; 7] = ["a", "f", "g", "h", "h/", "h/i", "z"];
+    for (again, is_written) in [(None, false), (Some(&PATHS[..]), false), (Some(&PATHS[1..]), true)]
+    {
+        assert_eq!(project.write_in(&SeesAll { again, ..CALM }, || {}), Some(is_written));
+    }
     assert_eq!(project.texts(), texts_of(|change| change.2));
 }
 

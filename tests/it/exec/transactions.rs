@@ -9,7 +9,7 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{exec, files_in, tool};
-use crate::support::{Ran, Workplace, precompiled_node, require};
+use crate::support::{Ran, Workplace, precompiled_node, require, size};
 
 #[test]
 fn an_interrupt_during_the_diff_writes_nothing() {
@@ -60,6 +60,34 @@ fn equal_commands_at_once_have_the_effect_of_two_or_refuse() {
         }
         assert_eq!(files_in(&here.path("p")), files_in(&in_turn.path("p")), "{steps}");
     }
+}
+
+/// The targets of the second round differ, so that no lock puts the commands in turn.
+#[test]
+fn commands_of_different_data_directories_lose_no_update() {
+    let here = Workplace::new();
+    here.file("p/sub/log", "");
+    for (number, step) in [(0, "sub/log"), (1, "log")] {
+        here.file(format!("{number}.wat"), tool(&format!("append {step} x; out ?; copy")));
+    }
+    let mut successes = 0;
+    for round in 0..size(8, 60) {
+        let start = |number: usize| {
+            let (top, tool) = [("p", 0), ("p/sub", 1)][number % 2 * (round % 2)];
+            let line = format!("--data-dir d{number} exec --dir {top}::. --write {tool}.wat");
+            let mut command = here.command(line.split(' '));
+            command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());
+            let mut child = command.spawn().unwrap();
+            child.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+            child
+        };
+        let mut children = Vec::from_iter((0..4).map(start));
+        children.iter_mut().for_each(|child| drop(child.stdin.take()));
+        successes +=
+            children.iter_mut().map(|it| it.wait().unwrap()).filter(|it| it.success()).count();
+        assert_eq!(fs::read(here.path("p/sub/log")).unwrap().len(), successes, "round {round}");
+    }
+    assert_eq!(successes, size(8, 60));
 }
 
 #[test]
