@@ -18,6 +18,7 @@ use serde_json::{Value, json};
 use self::add::{add, check};
 use self::get::GetArgs;
 use self::recording::{CallsArgs, RecordArgs};
+use self::trial::TrialArgs;
 use super::driver::DriverArgs;
 use super::handler::{self, FormerOwners, HandlerArgs};
 use super::waiting::while_showing;
@@ -61,10 +62,8 @@ pub enum ModuleCommand {
         name: Option<ModuleName>,
         #[command(flatten)]
         call: DriverArgs,
-        /// Move the name only if the module has the results of its present build, on all recorded
-        /// calls
-        #[arg(long)]
-        if_equal: bool,
+        #[command(flatten)]
+        trial: TrialArgs,
     },
     /// Keep the latest calls of a name, for `upload --if-equal`
     Record(RecordArgs),
@@ -187,10 +186,10 @@ pub fn main(command: ModuleCommand, json: bool, session: &Session) -> anyhow::Re
     }
     match command {
         ModuleCommand::Add { file, name, call } => add(&file, name.as_ref(), &call, json, session),
-        ModuleCommand::Upload { file, name, call, if_equal } => {
+        ModuleCommand::Upload { file, name, call, trial } => {
             let name = name.map_or_else(|| guest::name_of_file(&file), Ok)?;
-            match if_equal {
-                true => trial::upload_if_equal(&file, &name, &call, json, session),
+            match trial.if_equal {
+                true => trial.upload(&file, &name, &call, json, session),
                 false => add(&file, Some(&name), &call, json, session),
             }
         }

@@ -50,7 +50,7 @@ pub use self::execute::{
 };
 pub use self::local::LocalParts;
 pub use self::local_names::LocalName;
-pub use self::options::{OnRemote, RemoteOptions};
+pub use self::options::{OnRemote, RemoteOptions, parse_cap};
 pub use self::order::RemoteOrder;
 pub use self::pages::PageCursors;
 pub use self::results::{run_one, run_process, warn_of_weak_confinement};

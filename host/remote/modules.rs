@@ -1,7 +1,7 @@
 use anyhow::ensure;
 use axum::body::Body;
 use axum::http::header::{ACCEPT, CONTENT_TYPE};
-use axum::http::{Method, Request};
+use axum::http::{HeaderMap, Method, Request};
 use compute_base::digest::Digest;
 use compute_interface::client::{ApiError, BlockingClient, NodeClient};
 use compute_interface::negotiate::{BYTES, WASM};
@@ -138,7 +138,7 @@ pub async fn add(
     wasm: Vec<u8>,
     name: Option<ModuleName>,
 ) -> anyhow::Result<ModuleReceipt> {
-    upload(api, wasm, &json!({ "name": name })).await
+    upload(api, wasm, &json!({ "name": name }), HeaderMap::new()).await
 }
 
 /// Uploads a module with the `parameters` of `POST /v1/modules`.
@@ -146,9 +146,11 @@ pub async fn upload<T: DeserializeOwned>(
     api: &NodeClient,
     wasm: Vec<u8>,
     parameters: &Value,
+    headers: HeaderMap,
 ) -> anyhow::Result<T> {
     let path = format!("{}?{}", ListModules::PATH, query::format(parameters)?);
-    let request = Request::post(path).header(CONTENT_TYPE, BYTES).body(Body::from(wasm))?;
+    let mut request = Request::post(path).header(CONTENT_TYPE, BYTES).body(Body::from(wasm))?;
+    request.headers_mut().extend(headers);
     Ok(api.json(api.send(request).await?).await?)
 }
 

@@ -23,7 +23,7 @@ pub struct RemoteOptions {
     pub on: Vec<RemoteName>,
     /// The most that the whole command may cost, such as 0.50; required if the remote charges
     #[arg(help_heading = HEADING, long, value_name = "AMOUNT", requires = "on")]
-    #[arg(value_parser = cap)]
+    #[arg(value_parser = parse_cap)]
     pub cost_max: Option<Money>,
     /// Send nothing: run up to three files here, and print the estimated cost on each remote
     #[arg(help_heading = HEADING, long, requires = "on")]
@@ -39,7 +39,7 @@ impl From<OnRemote> for RemoteOptions {
     }
 }
 
-fn cap(text: &str) -> Result<Money, String> {
+pub fn parse_cap(text: &str) -> Result<Money, String> {
     match text.parse::<Money>() {
         Ok(cap) if cap < Money::ZERO => Err("a cap must not be negative".to_owned()),
         cap => cap.map_err(|error| error.to_string()),

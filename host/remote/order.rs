@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use anyhow::{Context as _, bail, ensure};
+use axum::http::HeaderMap;
 use compute_interface::client::{BlockingClient, NodeClient, runtime};
 use compute_interface::remote::RemoteNode;
 use compute_interface::terminal::{print_error, print_one};
@@ -144,6 +145,26 @@ impl RemoteOrder {
         Ok(self.runner.get_or_init(|| Arc::new(runner)).clone())
     }
 
+    /// Sends one request that makes the remote run jobs of its own choice. `send` gets the headers
+    /// that cap their cost, if it charges.
+    pub async fn order_series<T>(
+        &self,
+        cost_max: Option<Money>,
+        send: impl AsyncFnOnce(HeaderMap) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let seller = self.sellers(None).await?.remove(0);
+        let Some(terms) = seller.terms.clone() else { return send(HeaderMap::new()).await };
+        let (name, unit) = (&seller.node.name, terms.unit());
+        let cost_max = cost_max.with_context(|| {
+            format!("the remote `{name}` charges in {unit}; limit the cost with --cost-max")
+        })?;
+        let payer = Payer::new(&seller, terms, cost_max, 1, &self.local.state)?;
+        let sent = payer.order_series(&seller.api, send).await;
+        let ended = payer.end(&seller.api).await;
+        print_cost(&payer, &seller);
+        ended.and(sent)
+    }
+
     /// Cancels what still runs, and prints the audits and the cost, however the command has ended.
     pub fn end(&self) -> anyhow::Result<()> {
         let Some(runner) = self.runner.get() else { return Ok(()) };
@@ -155,15 +176,7 @@ impl RemoteOrder {
             return Ok(());
         };
         let ended = runtime()?.block_on(payer.end(&seller.api));
-        let CostTotals { spent, open, unconfirmed, .. } = payer.budget.totals();
-        let mut line = format!("{spent} {} on `{}`", payer.terms.unit(), seller.node.name);
-        if open > Money::ZERO {
-            line += &format!(", and at most {open} for interrupted runs");
-        }
-        if unconfirmed > Money::ZERO {
-            line += &format!(", and at most {unconfirmed} that only a statement can rule out");
-        }
-        print_error("cost", &line);
+        print_cost(payer, seller);
         ended
     }
 
@@ -220,4 +233,16 @@ impl RemoteOrder {
         );
         Ok(())
     }
+}
+
+fn print_cost(payer: &Payer, seller: &Seller) {
+    let CostTotals { spent, open, unconfirmed, .. } = payer.budget.totals();
+    let mut line = format!("{spent} {} on `{}`", payer.terms.unit(), seller.node.name);
+    if open > Money::ZERO {
+        line += &format!(", and at most {open} for interrupted runs");
+    }
+    if unconfirmed > Money::ZERO {
+        line += &format!(", and at most {unconfirmed} that only a statement can rule out");
+    }
+    print_error("cost", &line);
 }

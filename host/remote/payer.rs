@@ -239,12 +239,22 @@ impl Payer {
     }
 
     pub fn headers(&self, order: &OpenOrder<'_>, job: &Job) -> anyhow::Result<HeaderMap> {
-        let headers = [
-            (IDEMPOTENCY_KEY, order.key.clone()),
-            (COST_MAX, (order.cap.amount + order.paid.unwrap_or_default()).to_string()),
-            (PRICE_LIST, self.current_prices(job)?.digest().to_string()),
-        ];
-        headers.into_iter().map(|(name, value)| Ok((name, value.try_into()?))).collect()
+        let cap = order.cap.amount + order.paid.unwrap_or_default();
+        headers_of(&order.key, cap, &*self.current_prices(job)?)
+    }
+
+    /// Orders a series of runs with one request, which has all of the cap. Only a statement tells
+    /// its cost.
+    pub async fn order_series<T>(
+        &self,
+        api: &NodeClient,
+        send: impl AsyncFnOnce(HeaderMap) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        let cap = self.budget.reserve_all(api).await?;
+        let amount = cap.amount;
+        let key = self.books.add_series(amount)?;
+        let sent = send(headers_of(&key, amount, &self.terms.prices.price_list)?).await;
+        self.budget.settle(cap, Money::ZERO, amount).and(sent)
     }
 
     /// Ends an order without a valid result. It may have been charged as stopped, up to its cap.
@@ -293,4 +303,13 @@ impl Payer {
         }
         Ok(())
     }
+}
+
+fn headers_of(key: &str, cap: Money, prices: &PriceList) -> anyhow::Result<HeaderMap> {
+    let headers = [
+        (IDEMPOTENCY_KEY, key.to_owned()),
+        (COST_MAX, cap.to_string()),
+        (PRICE_LIST, prices.digest().to_string()),
+    ];
+    headers.into_iter().map(|(name, value)| Ok((name, value.try_into()?))).collect()
 }

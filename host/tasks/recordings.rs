@@ -59,6 +59,7 @@ struct TenantRecordings {
 /// recording ends.
 pub struct HeldCalls {
     pub calls: Vec<Arc<RecordedCall>>,
+    pub left_out: u64,
     parts: PathBuf,
     _trial: Arc<()>,
 }
@@ -112,6 +113,7 @@ impl RecordingStore {
         self.with(tenant, |own| {
             Ok(own.by_name.get(name).map(|recording| HeldCalls {
                 calls: recording.calls().cloned().collect(),
+                left_out: recording.left_out(),
                 parts: recording.parts_folder(),
                 _trial: own.trials.clone(),
             }))
@@ -182,14 +184,11 @@ impl RecordingStore {
                 return Ok(());
             }
             let bytes_max = bytes_max_of(tenant, modules)?;
-            for recording in own.by_name.values_mut() {
-                // One call must not displace all others.
-                if is_call_of(recording.name(), &call.request, modules)
-                    && call.bytes() <= bytes_max / 2
-                    && self.reserve.check(call.bytes()).is_ok()
-                {
-                    recording.add(call)?;
-                }
+            // One call must not displace all others.
+            let fits = call.bytes() <= bytes_max / 2 && self.reserve.check(call.bytes()).is_ok();
+            let all = own.by_name.values_mut();
+            for recording in all.filter(|it| is_call_of(it.name(), &call.request, modules)) {
+                if fits { recording.add(call)? } else { recording.count_left_out()? }
             }
             own.trim(bytes_max)
         })

@@ -42,6 +42,8 @@ pub struct TrialReport {
     pub present: Digest,
     pub calls: u64,
     pub differing: u64,
+    /// Further calls, which were too large to be recorded.
+    pub left_out: u64,
     /// The gas of both builds, on the calls for which neither has run out of time.
     pub present_gas: u64,
     pub gas: u64,
@@ -77,6 +79,7 @@ impl BuildTrial<'_> {
             present: self.present,
             calls: self.recorded.calls.len() as u64,
             differing: 0,
+            left_out: self.recorded.left_out,
             present_gas: 0,
             gas: 0,
             differences: Vec::new(),
@@ -84,8 +87,8 @@ impl BuildTrial<'_> {
         let assets = Arc::new(MappedTrees::default());
         // One job stays free for the token's real calls.
         let at_once = self.service.runner.jobs().saturating_sub(1).max(1);
-        let replays = self.recorded.calls.clone().into_iter().map(|it| self.replay(it, &assets));
-        let mut replays = stream::iter(Vec::from_iter(replays)).buffered(at_once);
+        let replay = |index: usize| self.replay(self.recorded.calls[index].clone(), &assets);
+        let mut replays = stream::iter(0..self.recorded.calls.len()).map(replay).buffered(at_once);
         let mut shown = Vec::new();
         while let Some(replay) = replays.next().await.transpose()? {
             let [present, new] = &replay.results;

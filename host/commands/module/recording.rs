@@ -56,9 +56,22 @@ pub fn record(args: RecordArgs, json: bool, session: &Session) -> anyhow::Result
     let calls = figures::counted(count, "call");
     let line = match stop {
         true => format!("ended the recording of {name}, and removed {calls}"),
-        false => format!("recording the last {last} calls of {name}; {calls} so far"),
+        false => {
+            let (bytes, left_out) = (figures::bytes(recording.bytes), note_on(recording.left_out));
+            format!(
+                "recording the last {last} calls of {name}; {calls} in {bytes} so far{left_out}"
+            )
+        }
     };
     print_one(json, &json!({ "name": name, "last": recording.last, "calls": count }), &line)
+}
+
+/// Returns the end of a line about a recording that has left out so many calls.
+pub fn note_on(left_out: u64) -> String {
+    match left_out {
+        0 => String::new(),
+        count => format!("; too large to be recorded: {}", figures::counted(count, "call")),
+    }
 }
 
 pub fn calls(args: CallsArgs, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {

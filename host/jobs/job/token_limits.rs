@@ -114,6 +114,10 @@ impl TokenLimitTable {
         self.0.read().get(tenant).copied().unwrap_or_default()
     }
 
+    pub fn has(&self, tenant: &Tenant) -> bool {
+        self.0.read().contains_key(tenant)
+    }
+
     /// Returns the number of tokens, with or without limits.
     pub fn tokens(&self) -> usize {
         self.0.read().len()

@@ -20,6 +20,7 @@ use crate::statement::{SignedStatement, StatementAudit};
 const BEFORE: &str = "charges from before these books, or accepted";
 const OF_OTHERS: &str = "charges that are not in these books";
 const NO_RESULT: &str = "orders whose result did not arrive; their rates and caps are kept";
+const REPLAYS: &str = "replays of `--if-equal`; their caps are kept";
 const MANUAL: &str = "deposits, payouts, refunds and reversals; compare them with your bank";
 const DELIVERIES: &str = "deliveries of the courier";
 
@@ -28,6 +29,8 @@ pub struct PurchaseHistory {
     /// The claims of all results, by their digests.
     pub claims: HashMap<Digest, Claim>,
     orders: HashMap<String, PlacedOrder>,
+    /// The part of each series' cap that is not charged yet.
+    series: HashMap<String, Money>,
     /// The keys of the orders that got each claim, for a seller whose entries name no key.
     keys_of: HashMap<Digest, Vec<String>>,
     /// The keys of the orders at such a seller.
@@ -107,6 +110,7 @@ impl PurchaseHistory {
                 self.unnamed.extend((!self.has_keys).then(|| key.clone()));
                 self.orders.insert(key, order);
             }
+            PurchaseRecord::Series { key, cost_max } => _ = self.series.insert(key, cost_max),
             PurchaseRecord::Result { key, cost, proof } => {
                 let claim = SliceProof::from_json(proof.to_string().as_bytes())?.claim().clone();
                 let order = self.orders.get_mut(&key).context("a result has no order")?;
@@ -176,7 +180,15 @@ impl PurchaseHistory {
             let is_own = run.claim.is_some_and(|claim| self.disputed.contains(&claim));
             return Ok(if is_own { EntryFinding::Confirmed } else { EntryFinding::Unknown });
         }
-        let order = self.key_of(run, entry.amount).and_then(|key| self.orders.get_mut(&key));
+        let key = self.key_of(run, entry.amount);
+        if let Some(left) = key.as_ref().and_then(|key| self.series.get_mut(key)) {
+            if entry.amount > *left {
+                return Err(format!("it charges {}, and {left} was left of its cap", entry.amount));
+            }
+            *left -= entry.amount;
+            return Ok(EntryFinding::Unchecked(REPLAYS));
+        }
+        let order = key.and_then(|key| self.orders.get_mut(&key));
         let Some(order) = order else { return Ok(EntryFinding::Unknown) };
         if std::mem::replace(&mut order.is_billed, true) {
             return Err("its order was charged before".to_owned());

@@ -42,6 +42,10 @@ pub enum PurchaseRecord {
         cost_max: Money,
         rates: Rates,
     },
+    Series {
+        key: String,
+        cost_max: Money,
+    },
     Result {
         key: String,
         cost: Money,
@@ -85,9 +89,17 @@ impl PurchaseLog {
 
     /// Records an order, and returns its `Idempotency-Key`.
     pub fn add_order(&self, cost_max: Money, rates: Rates) -> anyhow::Result<String> {
+        self.add_keyed(|key| PurchaseRecord::Order { key, cost_max, rates })
+    }
+
+    /// Does the same for a request whose runs the seller chooses, and whose proofs stay there.
+    pub fn add_series(&self, cost_max: Money) -> anyhow::Result<String> {
+        self.add_keyed(|key| PurchaseRecord::Series { key, cost_max })
+    }
+
+    fn add_keyed(&self, record: impl FnOnce(String) -> PurchaseRecord) -> anyhow::Result<String> {
         let key = format!("{}-{}", self.id, self.orders.fetch_add(1, Ordering::Relaxed));
-        self.add(&PurchaseRecord::Order { key: key.clone(), cost_max, rates })?;
-        Ok(key)
+        self.add(&record(key.clone())).map(|()| key)
     }
 
     pub fn add_result(&self, key: &str, cost: Money, proof: &SliceProof) -> anyhow::Result<()> {

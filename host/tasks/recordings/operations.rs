@@ -24,6 +24,8 @@ pub struct RecordingBody {
     pub last: usize,
     /// Its space on disk.
     pub bytes: u64,
+    /// The calls since its start that were too large for the free space.
+    pub left_out: u64,
     /// The latest first. Equal calls count once.
     pub calls: Vec<CallSummary>,
 }

@@ -3,6 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `recording.json` | the version, the stored name, and the number of calls to keep |
+//! | `left-out` | a hole, whose length counts the calls that were too large |
 //! | `calls/N` | a [`RecordedCall`] as JSON; a later one has a higher number |
 //! | `parts/DIGEST` | an input, arguments, variables or an asset of at least one call |
 
@@ -14,8 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use compute_base::digest::Digest;
-use compute_base::private_file;
 use compute_base::storage::if_exists;
+use compute_base::{file_lock, private_file};
 use compute_jobs::job::{OpenSlice, RunRequest};
 use compute_jobs::modules::ModuleName;
 use compute_proof::Blob;
@@ -28,6 +29,7 @@ use super::operations::{CallSummary, RecordingBody};
 
 const VERSION: u32 = 1;
 const SETTINGS: &str = "recording.json";
+const LEFT_OUT: &str = "left-out";
 
 /// Each file counts as whole blocks of this size.
 const BLOCK_BYTES: u64 = 4 << 10;
@@ -78,10 +80,11 @@ impl Recording {
         else {
             return fs::remove_dir_all(folder).map(|()| None);
         };
-        let settings: RecordingSettings = serde_json::from_slice(&text)?;
-        if settings.version != VERSION {
-            return Err(io::Error::other("a newer version of this program has made a recording"));
-        }
+        let settings = serde_json::from_slice::<RecordingSettings>(&text).ok();
+        let settings = settings.filter(|it| it.version == VERSION).ok_or_else(|| {
+            let why = "is damaged, or of a newer release; remove it, and record again";
+            io::Error::other(format!("the recording `{}` {why}", folder.display()))
+        })?;
         let mut recording = Self::empty(folder, settings);
         retain_files(&recording.calls_folder(), |name, path| {
             let call = serde_json::from_slice(&private_file::read(path, RECORD_BYTES_MAX)?);
@@ -127,7 +130,20 @@ impl Recording {
 
     pub fn summary(&self) -> RecordingBody {
         let calls = self.calls().map(|call| CallSummary::of(call)).collect();
-        RecordingBody { last: self.settings.last, bytes: self.bytes, calls }
+        RecordingBody {
+            last: self.settings.last,
+            bytes: self.bytes,
+            left_out: self.left_out(),
+            calls,
+        }
+    }
+
+    pub fn left_out(&self) -> u64 {
+        self.folder.join(LEFT_OUT).metadata().map_or(0, |file| file.len())
+    }
+
+    pub fn count_left_out(&self) -> io::Result<()> {
+        file_lock::open(&self.folder.join(LEFT_OUT))?.set_len(self.left_out() + 1)
     }
 
     /// Opens a part only if it is an input that is not empty. The others may have secrets.

@@ -219,7 +219,7 @@ pub async fn remove(
         (status = 200, body = PrunedBuilds, description = "The builds that were removed."),
         (status = 403, description = "The token lacks the permission `upload`, or `admin` for the \
             builds of another."),
-        (status = 422, description = "`keep` is missing, or a parameter is invalid."),
+        (status = 422, description = "`keep` is missing, or there is no such token."),
     ),
 )]
 pub async fn prune(
@@ -238,6 +238,13 @@ pub async fn prune(
     let response = pools.on_disk(&caller.tenant, move || {
         let modules = service.runner.modules();
         let stored = modules.store()?;
+        if let Some(name) = tenant.token()
+            && !modules.token_limits().has(&tenant)
+            && stored.bytes_added_by(&tenant)? == 0
+        {
+            let detail = format!("there is no token `{name}`; `node token list` shows the tokens");
+            return Err(HttpProblem::malformed(detail));
+        }
         let mut removed = Vec::new();
         for digest in stored.unnamed_builds(&tenant)?.into_iter().skip(keep) {
             if stored.remove_unnamed(&digest, &tenant)? {

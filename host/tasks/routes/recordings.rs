@@ -33,7 +33,7 @@ pub struct RecordingQuery {
     put, path = "/v1/modules/{module}/recording", operation_id = "startRecording",
     params(("module" = NameSchema, Path, description = "A name of the token."), RecordingQuery),
     responses(
-        (status = 200, body = RecordingBody, description = "The recording."),
+        (status = 200, body = RecordingBody, description = "The state of the recording."),
         (status = 403, description = "The token lacks the permission `upload`, or the name belongs \
             to another."),
         (status = 404, description = "No module has this name."),
@@ -65,7 +65,7 @@ pub async fn start(
     get, path = "/v1/modules/{module}/recording", operation_id = "showRecording",
     params(("module" = NameSchema, Path, description = "A name of the token.")),
     responses(
-        (status = 200, body = RecordingBody, description = "The recording."),
+        (status = 200, body = RecordingBody, description = "The state of the recording."),
         (status = 403, description = "The token lacks the permission `upload`, or the name belongs \
             to another."),
         (status = 404, description = "The name is not recorded."),

@@ -20,7 +20,7 @@ use compute_interface::schema::{BinarySchema, NameSchema};
 use compute_interface::spool::BodySpool;
 use compute_jobs::modules::library::{may_need_driver, missing_import_warning};
 use compute_jobs::modules::{
-    CompilerPermit, ModuleKey, ModuleName, ModuleRecord, Modules, NameClaim, NotAName,
+    CompilerPermit, ModuleKey, ModuleName, ModuleRecord, Modules, NameClaim,
 };
 use compute_sandbox::library::{LinkOrder, NotLinked, UsualDriver, linked_function};
 use compute_sandbox::{ComponentSummary, FILE_BYTES_MAX};
@@ -37,6 +37,8 @@ use crate::trial::{BuildTrial, TrialReport};
 /// form.
 const UPLOAD_TYPES: [&str; 4] =
     [negotiate::WASM, negotiate::BYTES, "text/plain", "application/x-www-form-urlencoded"];
+
+const OVERTAKEN: &str = "another upload has moved the name meanwhile, so repeat this one";
 
 /// Longest upload: the longest module that a config can admit. The limit holds for text too.
 const UPLOAD_BYTES_MAX: u64 = FILE_BYTES_MAX;
@@ -109,7 +111,8 @@ pub async fn add(
 ) -> Result<Response, HttpProblem> {
     caller.require(Permission::Upload)?;
     if name.as_ref().is_some_and(|name| name.token().is_some()) {
-        return Err(HttpProblem::malformed(format!("`name`: {NotAName}")));
+        let detail = "`name` must not have a token, because only that token uploads to its names";
+        return Err(HttpProblem::malformed(detail));
     }
     let (name, tried_name) = if if_equal == Some(true) { (None, name) } else { (name, None) };
     if if_equal == Some(true) {
@@ -269,8 +272,8 @@ async fn move_if_equal(
         let is_own = view.stored.owners(&key).is_ok_and(|it| it == [sender.tenant.clone()]);
         let Some(recorded) = recorded.filter(|it| is_own && !it.calls.is_empty()) else {
             let why = format!(
-                "`{wanted}` has no recorded calls; start with `node module record {wanted}`, and \
-                let the serving node answer some"
+                "you have no recorded calls of `{wanted}`; these come after its first upload and \
+                `module record`, when the serving node answers them"
             );
             return Err(not_moved("no_recorded_calls", &why, &new));
         };
@@ -305,10 +308,14 @@ fn replace_build(
     }
     match stored.replace_build(name, [present, new], &caller.name(), service.now_ms())? {
         true => Ok(()),
-        false => Err(not_moved("name_conflict", "another upload has moved the name", &new)),
+        false => Err(not_moved("name_conflict", OVERTAKEN, &new)),
     }
 }
 
 fn not_moved(code: &'static str, why: &str, new: &Digest) -> HttpProblem {
-    HttpProblem::new(409, code, format!("{why}; the name stays, and the build is stored as {new}"))
+    HttpProblem::new(
+        409,
+        code,
+        format!("{why}; the new build does not get the name, and is stored as {new}"),
+    )
 }

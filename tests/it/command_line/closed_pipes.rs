@@ -32,6 +32,8 @@ module upload failing.wat --name copy
 module get quickjs --from in/a
 module show copy
 module rollback copy
+module record copy --last 5
+module calls copy --out calls
 module configure copy --env A=b
 module profile copy in/a
 module check refused.wat

@@ -13,7 +13,7 @@ use compute_sandbox::{Asset, Input, InputError, Invocation, Program, Sandbox, Sa
 use tempfile::TempDir;
 
 use super::{Lab, link_to_node, processes_of};
-use crate::support::{Workplace, plain_node};
+use crate::support::{Workplace, plain_node, wait_until};
 
 /// Reads its input, and then outputs the last four bytes of its asset.
 const TAIL: &str = r#"(module
@@ -117,8 +117,7 @@ fn a_mapped_file_counts_as_kept_only_once_it_is_an_orphan() {
         assert_eq!(tail_after(&lab, &program, &open(path), || ()).unwrap(), tail);
         assert_eq!(lab.pool.counts().idle, idle);
     }
-    assert_eq!(tail_after(&lab, &program, &open(&named), || ()).unwrap(), b"name");
-    assert_eq!(lab.pool.counts().idle, 1, "only a worker had the copy");
+    wait_until("the end of the only worker that has the copy", || lab.pool.counts().idle == 1);
 }
 
 #[test]

@@ -107,7 +107,9 @@ fn a_platform_gets_through_its_week() {
     other.call("discount", "cart-of-other");
     let regression = try_build();
     assert_eq!((regression.code, acme.build_of("discount")), (1, first.clone()), "{regression:?}");
-    for part in ["differs in output", "-!cart-of-acme 3", "+?cart-of-acme 3", "2 of 3", "gas "] {
+    for part in
+        ["differs in output", "\n  -!cart-of-acme 3\n", "+?cart-of-acme 3", "2 of 3", "gas "]
+    {
         assert!(regression.stdout.contains(part), "{part}: {regression:?}");
     }
 

@@ -108,7 +108,7 @@ impl StoredModules {
     }
 
     /// Moves a name of `by` from the first build to the second. Returns false if the name has
-    /// another build by now, or the second one is gone.
+    /// a third build by now, or the second one is gone.
     pub fn replace_build(
         &self,
         name: &ModuleName,
@@ -117,7 +117,9 @@ impl StoredModules {
         now_ms: u64,
     ) -> Result<bool, StoredError> {
         self.change(|index| {
-            if index.named(name).is_none_or(|it| it.digest != from) || index.module(&to).is_none() {
+            if index.named(name).is_none_or(|it| ![from, to].contains(&it.digest))
+                || index.module(&to).is_none()
+            {
                 return Ok(false);
             }
             self.assign_name(index, name, &to, by, now_ms).map(|_| true)

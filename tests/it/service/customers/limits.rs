@@ -72,6 +72,7 @@ fn a_full_token_prunes_its_old_builds() {
         assert_eq!(acme.module(&format!("rollback discount {build}")).code, 0);
     }
     other.send("DELETE /v1/modules?keep=0&token=acme", "").is_error(403, "forbidden");
+    node.here.run("module prune --token acne").is_error("no token `acne`");
     acme.module("prune --keep 1").output();
     let has = |build: &&String| acme.send(&format!("GET /v1/modules/{build}"), "").status() == 200;
     assert!(builds.iter().filter(has).eq(&builds[1..3]));

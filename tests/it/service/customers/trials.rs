@@ -101,7 +101,8 @@ fn a_recording_stays_within_the_stored_bytes() {
     assert_eq!(acme.recorded(), Vec::from_iter((18..30).rev().map(|it| it.to_string())));
     let data = format!("(data \"{}\"))", "x".repeat(50 << 10));
     let large = discount("", 1).strip_suffix(')').unwrap().to_owned() + &data;
-    assert_eq!(acme.try_build(&large).json()["trial"]["calls"], 12);
+    let trial = &acme.try_build(&large).json()["trial"];
+    assert_eq!([&trial["calls"], &trial["left_out"]], [12, 1]);
     assert_eq!(acme.recorded().len(), 6);
 }
 
@@ -168,8 +169,16 @@ fn a_replay_is_billed_as_a_run() {
     node.here.run("account deposit acme 5 --reference first").output();
     acme.record(&discount("", 1), 9);
     ["a", "b"].into_iter().for_each(|input| drop(acme.call("discount", input)));
-    assert_eq!(acme.try_build(&discount("", 2)).headers["slice-cost"], "2.00");
     let present = acme.build_of("discount");
-    acme.try_build(&discount("", 3)).is_error(402, "no_funds");
+    acme.here.file("discount.wat", discount("", 2));
+    acme.module("upload discount.wat --if-equal").is_error("--cost-max");
+    let capped = acme.module("upload discount.wat --if-equal --cost-max 1");
+    assert!(capped.code == 2 && capped.stderr.contains("cost: 1.00 EUR"), "{capped:?}");
     assert_eq!(acme.build_of("discount"), present);
+    acme.here.file("discount.wat", discount("", 3));
+    let paid = acme.module("upload discount.wat --if-equal --cost-max 9");
+    assert!(paid.code == 0 && paid.stderr.contains("cost: 2.00 EUR"), "{paid:?}");
+    let checked = acme.here.run("account check --on platform");
+    assert_eq!(checked.code, 0, "{checked:?}");
+    acme.try_build(&discount("", 4)).is_error(402, "no_funds");
 }
