@@ -263,7 +263,7 @@ fn an_interrupt_before_the_commit_changes_nothing() {
 }
 
 #[test]
-fn the_same_changes_of_another_command_are_no_conflict_if_the_guest_then_leaves_them() {
+fn the_same_changes_are_no_conflict_if_a_rerun_leaves_them() {
     let project = TestProject::new();
     let top = &project.top;
     fs::write(top.join(".c"), "new c").unwrap();

@@ -37,7 +37,8 @@ def upload(
 ) -> StoredModule:
     """Stores a module. `driver` is a built-in one by its name, or another one."""
     data = read(module)
-    body, headers = data, {}
+    body = data
+    headers: dict[str, str] = {}
     if isinstance(driver, str) and driver in BUILT_IN_DRIVERS:
         params = [*params, ("driver", driver)]
     elif driver is not None:

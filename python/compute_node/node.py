@@ -22,10 +22,9 @@ from .new_files import Readers
 from .order import Order
 from .pages import list_runs, list_statements
 from .peer import Guest, Peer
-from .proof import digest
 from .run import Result, run_slice
 from .sessions import PythonResult, Session, check_choice
-from .sources import FileName, Source, decode, opener
+from .sources import FileName, Source, decode
 from .split_result import SplitResult
 from .splits import SplitRequest, SplitSteps, SplitTask
 from .tasks import Run, Task
@@ -136,7 +135,7 @@ class Node:
         otherwise this raises `NodeError`, whose `problem["report"]` has the differences.
         """
         options = {"name": name, "invoke": invoke, "if_equal": "true" if if_equal else None}
-        params = [(key, value) for key, value in options.items() if value]
+        params: Params = [(key, value) for key, value in options.items() if value]
         stored = upload(self._connection, module, driver, params)
         if name:
             self._peer.added[Guest(name)] = stored
