@@ -206,7 +206,7 @@ def run(check: Check) -> None:
     for turn, data in enumerate([small, long, work / "empty"]):
         for module in modules if os.environ.get("FULL_TESTS") == "1" else modules[turn::3]:
             # One needs arguments, and the other is no guest.
-            if module.stem not in ("sdk-tour-rust", "wasi-adapter-v2"):
+            if module.stem not in ("sdk-tour-rust", "wasi-adapter-v3"):
                 check.guest(module, data, "done")
     tour = GUESTS / "dist/sdk-tour-rust.wasm"
     for data in [small, long]:

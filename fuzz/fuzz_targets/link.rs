@@ -1,6 +1,6 @@
 //! Fuzz target: the linker refuses a component, or makes a valid module of it. The bytes are tried
-//! as a component, as the seed of a random module inside a command, and as the seed of a library
-//! and of its driver.
+//! as a component, as a change of one for WASI 0.3, as the seed of a random module inside a command,
+//! and as the seed of a library and of its driver.
 #![no_main]
 
 use std::sync::LazyLock;
@@ -13,6 +13,7 @@ use wasmparser::{Validator, WasmFeatures};
 
 fuzz_target!(|bytes: &[u8]| {
     check(bytes);
+    check(&changed_events(bytes));
     let config = wasm_smith::Config {
         max_imports: 0,
         gc_enabled: false,
@@ -22,11 +23,25 @@ fuzz_target!(|bytes: &[u8]| {
         ..wasm_smith::Config::default()
     };
     if let Ok(module) = wasm_smith::Module::new(config.clone(), &mut Unstructured::new(bytes)) {
-        check(&command_with(&module.to_bytes()));
+        for version in ["0.2.0", "0.3.0"] {
+            check(&command_with(&module.to_bytes(), version));
+        }
     }
     check_library(bytes, &DRIVERS[0]);
     let _ = check_pair(bytes, config);
 });
+
+/// Returns a component with async built-ins, in which the first bytes have replaced up to three.
+fn changed_events(bytes: &[u8]) -> Vec<u8> {
+    static EVENTS: LazyLock<Vec<u8>> = LazyLock::new(|| {
+        wat::parse_str(include_str!("../../tests/vectors/link-v3-events.wat")).unwrap()
+    });
+    let mut component = EVENTS.clone();
+    for [low, high, byte] in bytes.as_chunks().0.iter().take(3) {
+        component[usize::from(u16::from_le_bytes([*low, *high])) % EVENTS.len()] = *byte;
+    }
+    component
+}
 
 static DRIVERS: LazyLock<[Vec<u8>; 2]> = LazyLock::new(|| {
     [UsualDriver::Extism, UsualDriver::LibFuzzer]
@@ -90,14 +105,14 @@ fn check(component: &[u8]) {
 }
 
 /// Returns a command that instantiates `module` after one with a start function.
-fn command_with(module: &[u8]) -> Vec<u8> {
+fn command_with(module: &[u8], version: &str) -> Vec<u8> {
     let text = r#"(component
         (core module $main (func (export "run") (result i32) (i32.const 0)) (func) (start 1))
         (core instance $main (instantiate $main))
         (func $run (result (result)) (canon lift (core func $main "run")))
         (instance $run (export "run" (func $run)))
-        (export "wasi:cli/run@0.2.0" (instance $run)))"#;
-    let mut component = wat::parse_str(text).unwrap();
+        (export "wasi:cli/run@VERSION" (instance $run)))"#;
+    let mut component = wat::parse_str(text.replace("VERSION", version)).unwrap();
     // A section with the module, and one that instantiates it without arguments.
     for (id, content) in [(1, module), (2, &[1, 0, 1, 0])] {
         component.push(id);

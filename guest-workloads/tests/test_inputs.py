@@ -24,7 +24,7 @@ CHANGES = [
     ("Cargo.toml", (rb"\ntokio = ", b"\nother = "), ""),
     ("javascript/Cargo.lock", APPEND, "verify"),
     ("javascript/dist/manifest.toml", (b"detail=none", b"detail=line"), "verify"),
-    ("guest-workloads/rust/wasi-adapter/build.rs", APPEND, "wasi-adapter-v2"),
+    ("guest-workloads/rust/wasi-adapter/build.rs", APPEND, "wasi-adapter-v3"),
     ("guest-workloads/c/sort-lines.c", APPEND, "sort-lines-c"),
     ("benches/kernels/rust/src/bin/fib.rs", APPEND, "fib"),
 ]

@@ -1,4 +1,7 @@
-//! The adapter, and the functions between it and the guest.
+//! The adapter's instance, and the functions that it needs from the linker.
+
+// The functions that the guest imports.
+mod imports;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -11,61 +14,66 @@ use wasmparser::component_types::ResourceId;
 use wasmparser::types::Types;
 
 use super::core_module::CoreModule;
-use super::error::{LinkError, LinkResult, LinkStop, Linkage};
+use super::error::{AdapterVersion, LinkError, LinkResult, LinkStop};
 use super::flat::FlatValues;
 use super::instance::instantiate;
 use super::memory::{MemoryLayout, PAGE_BYTES};
 use super::output::{FoldedConstant, LinkedModule};
-use super::scope::{CallOptions, LiftedFunction, LoweredFunction};
+use super::scope::{CallOptions, LiftedFunction};
 use super::signature::signature;
 use super::summary::ComponentSummary;
-use super::table::AdapterTable;
+use super::table::{AdapterTable, DescribedFunction};
+use super::wasi_names::WasiVersion;
 
 const ADAPTER_1: &[u8] = include_bytes!("wasi-adapter-v1.wasm");
-const ADAPTER_2: &[u8] = include_bytes!("../../guest-workloads/dist/wasi-adapter-v2.wasm");
-
-/// Packages that the adapter implements in each version, because none of them is stable.
-const DRAFTS: [&str; 2] = ["wasi:config", "wasi:logging"];
+const ADAPTER_2: &[u8] = include_bytes!("wasi-adapter-v2.wasm");
+const ADAPTER_3: &[u8] = include_bytes!("../../guest-workloads/dist/wasi-adapter-v3.wasm");
+/// In the order of [`AdapterVersion`].
+const ADAPTERS: [&[u8]; 3] = [ADAPTER_1, ADAPTER_2, ADAPTER_3];
 
 /// The module name of the adapter's imports that the linker generates.
 const HOOKS: &str = "linker";
 
-/// Resources that the adapter never creates, because there is no network and no terminal. A guest
-/// has no valid handle for their functions, so these trap.
-const ABSENT_RESOURCES: [&str; 9] = [
-    "future-incoming-response",
-    "incoming-datagram-stream",
-    "incoming-response",
-    "outgoing-datagram-stream",
-    "resolve-address-stream",
-    "tcp-socket",
-    "terminal-input",
-    "terminal-output",
-    "udp-socket",
-];
-
 /// An export of a component that a run can call.
-#[derive(PartialEq, Eq)]
 pub struct WorldEntry {
-    pub interface: &'static str,
-    /// The name in the interface, and of the hook that calls it.
+    interface: &'static str,
+    version: WasiVersion,
+    /// The name in the interface. For WASI 0.2, it is also that of the hook that calls it.
     pub function: &'static str,
-    /// The adapter's export that becomes `_start`.
+    /// The adapter's export that begins the run.
     start: &'static str,
 }
 
-const HANDLER: WorldEntry =
-    WorldEntry { interface: "wasi:http/incoming-handler", function: "handle", start: "handler" };
-const COMMAND: WorldEntry =
-    WorldEntry { interface: "wasi:cli/run", function: "run", start: "command" };
+/// A handler comes first: one that is built as a program also exports an unused `run`. A program
+/// for 0.3 may export one of 0.2.
+pub const ENTRIES: [WorldEntry; 4] = [
+    WorldEntry::new("wasi:http/handler", WasiVersion::V0_3, "handle", "handler@0.3"),
+    WorldEntry::new("wasi:http/incoming-handler", WasiVersion::V0_2, "handle", "handler"),
+    WorldEntry::new("wasi:cli/run", WasiVersion::V0_3, "run", "command@0.3"),
+    WorldEntry::new("wasi:cli/run", WasiVersion::V0_2, "run", "command"),
+];
 
-/// The handler comes first: one that is built as a program also exports an unused `run`.
-pub const ENTRIES: [WorldEntry; 2] = [HANDLER, COMMAND];
+impl WorldEntry {
+    const fn new(
+        interface: &'static str,
+        version: WasiVersion,
+        function: &'static str,
+        start: &'static str,
+    ) -> Self {
+        Self { interface, version, function, start }
+    }
 
-/// Returns the name of an interface of version 0.2.x without its version.
-pub fn without_version(interface: &str) -> Option<&str> {
-    let (name, patch) = interface.split_once("@0.2.")?;
-    patch.bytes().all(|byte| byte.is_ascii_digit()).then_some(name)
+    pub fn is_named(&self, interface: &str) -> bool {
+        WasiVersion::of(interface) == Some((self.interface, self.version))
+    }
+
+    fn is_handler(&self) -> bool {
+        self.function == "handle"
+    }
+
+    fn has_other_type(&self) -> LinkStop {
+        LinkError::Signature(format!("{}#{}", self.interface, self.function)).into()
+    }
 }
 
 /// The linked module with the adapter's instance, to which the guest's instances are added.
@@ -74,7 +82,7 @@ pub struct WasiAdapter<'a> {
     pub memory: MemoryLayout,
     /// The name of each imported resource, in the interface that defines it.
     pub resources: HashMap<ResourceId, &'a str>,
-    linkage: Linkage,
+    version: AdapterVersion,
     types: &'a Types,
     exports: BTreeMap<&'static str, u32>,
     hooks: BTreeMap<&'static str, u32>,
@@ -85,6 +93,8 @@ pub struct WasiAdapter<'a> {
     reallocs: BTreeSet<u32>,
     /// The global that selects the memory for the current call, if there are several.
     current_memory: Option<u32>,
+    /// The global behind `context.get`, from version 3 on.
+    context: Option<u32>,
     /// The functions that the hook `call` can reach.
     callable: BTreeSet<u32>,
     table: AdapterTable<'a>,
@@ -93,10 +103,9 @@ pub struct WasiAdapter<'a> {
 
 impl<'a> WasiAdapter<'a> {
     /// Instantiates the adapter in an empty module. `types` are those of the component.
-    pub fn new(linkage: Linkage, types: &'a Types) -> LinkResult<Self> {
-        let (mut output, mut memory) = (LinkedModule::default(), MemoryLayout::new(linkage));
-        let module =
-            CoreModule::parse(if linkage == Linkage::Wasi { ADAPTER_1 } else { ADAPTER_2 })?;
+    pub fn new(version: AdapterVersion, has_memories: bool, types: &'a Types) -> LinkResult<Self> {
+        let (mut output, mut memory) = (LinkedModule::default(), MemoryLayout::new(has_memories));
+        let module = CoreModule::parse(ADAPTERS[version as usize])?;
         let (mut imports, mut hooks) = (vec![0; module.imports.len()], BTreeMap::new());
         let mut ordered: Vec<_> = module.imports.iter().zip(&mut imports).collect();
         ordered.sort_by_key(|(import, _)| import.module == HOOKS);
@@ -112,19 +121,21 @@ impl<'a> WasiAdapter<'a> {
         memory.begin_guest();
         let ty = GlobalType { val_type: ValType::I32, mutable: true, shared: false };
         let table = exports.get("table").map_or(0, |global| address_in(&output, *global));
+        let functions_end = output.next_function();
+        let mut global = || output.global(ty, FoldedConstant::I32(0));
         Ok(Self {
-            functions_end: output.next_function(),
-            current_realloc: output.global(ty, FoldedConstant::I32(0)),
-            current_memory: (linkage == Linkage::Memories)
-                .then(|| output.global(ty, FoldedConstant::I32(0))),
-            table: AdapterTable::new(types, table),
+            functions_end,
+            current_realloc: global(),
+            current_memory: has_memories.then(&mut global),
+            context: (version >= AdapterVersion::Three).then(global),
+            table: AdapterTable::new(types, version, table),
             resources: HashMap::new(),
             reallocs: BTreeSet::new(),
             callable: BTreeSet::new(),
             summary: ComponentSummary::default(),
             output,
             memory,
-            linkage,
+            version,
             types,
             exports,
             hooks,
@@ -133,108 +144,15 @@ impl<'a> WasiAdapter<'a> {
 
     /// Returns an export that version 1 may lack.
     fn export(&self, name: &str) -> LinkResult<u32> {
-        assert!(self.linkage == Linkage::Wasi || self.exports.contains_key(name), "no `{name}`");
-        self.exports.get(name).copied().ok_or(LinkStop::Needs(Linkage::OneMemory))
-    }
-
-    /// Returns the function for an import of type `ty`.
-    pub fn function(&mut self, lowered: &LoweredFunction<'_>, ty: &FuncType) -> LinkResult<u32> {
-        match lowered {
-            LoweredFunction::Host { interface, name, options } => {
-                self.host_function(*interface, name, *options, ty)
-            }
-            LoweredFunction::Guest(function, caller) => self.guest_function(function, *caller, ty),
-            LoweredFunction::Drop(resource) => {
-                let name = self.resources.get(resource).copied().unwrap_or_default();
-                match self.exports.get(&*format!("[resource-drop]{name}")) {
-                    Some(drop) => Ok(*drop),
-                    None if ABSENT_RESOURCES.contains(&name) => Ok(self.unreachable(ty)),
-                    None => self.export("drop_resource"),
-                }
-            }
-            LoweredFunction::New(resource) | LoweredFunction::Representation(resource) => {
-                let is_new = matches!(lowered, LoweredFunction::New(_));
-                let target = if is_new { "new_resource" } else { "resource_representation" };
-                let (target, address) = (self.export(target)?, self.table.resource(resource)?);
-                self.callable.extend(resource.destructor.clone()?);
-                Ok(self.output.generate(ty, |code| {
-                    code.local_get(0).i32_const(address.cast_signed()).call(target);
-                }))
-            }
-        }
-    }
-
-    fn host_function(
-        &mut self,
-        interface: Option<&str>,
-        name: &str,
-        options: CallOptions,
-        ty: &FuncType,
-    ) -> LinkResult<u32> {
-        let shown = interface.map_or_else(|| name.to_owned(), |it| format!("{it}#{name}"));
-        let known = interface.and_then(|interface| {
-            let package = interface.split('/').next().filter(|it| DRAFTS.contains(it));
-            self.exports.get(&*format!("{}#{name}", package.or(without_version(interface))?))
-        });
-        let Some(&target) = known else {
-            let method = name.strip_prefix("[method]").and_then(|name| name.split_once('.'));
-            if method.is_some_and(|(resource, _)| ABSENT_RESOURCES.contains(&resource)) {
-                return Ok(self.unreachable(ty));
-            }
-            let (target, name) = (self.export("missing_import")?, self.table.name(&shown)?);
-            let name = self.table.add(&name)?.cast_signed();
-            self.summary.missing_imports.push(shown);
-            return Ok(self.output.generate(ty, |code| {
-                code.i32_const(name).call(target).unreachable();
-            }));
-        };
-        if self.output.type_of(target) != ty {
-            return Err(LinkError::Signature(shown).into());
-        }
-        self.reallocs.extend(options.realloc);
-        let selected = [
-            options.realloc.map(|realloc| (realloc, self.current_realloc)),
-            options.memory.zip(self.current_memory),
-        ];
-        if selected == [None, None] {
-            return Ok(target);
-        }
-        Ok(self.output.generate(ty, |code| {
-            for (value, global) in selected.into_iter().flatten() {
-                code.i32_const(value.cast_signed()).global_set(global);
-            }
-            (0..ty.params().len() as u32).for_each(|parameter| _ = code.local_get(parameter));
-            code.call(target);
-        }))
-    }
-
-    fn unreachable(&mut self, ty: &FuncType) -> u32 {
-        self.output.generate(ty, |code| _ = code.unreachable())
-    }
-
-    /// Returns a function that lets the adapter call `function` of another component.
-    fn guest_function(
-        &mut self,
-        function: &LiftedFunction,
-        caller: CallOptions,
-        ty: &FuncType,
-    ) -> LinkResult<u32> {
-        let (target, flat) = (self.export("call_import")?, self.flat_values()?);
-        let import = self.table.import(function, caller)?;
-        self.make_callable(function)?;
-        self.callable.extend(caller.realloc);
-        Ok(self.output.generate(ty, |code| {
-            for (index, parameter) in (0..).zip(ty.params()) {
-                flat.store(code, index, *parameter, |code| _ = code.local_get(index));
-            }
-            code.i32_const(import.cast_signed()).call(target);
-            ty.results().iter().for_each(|result| flat.load(code, 0, *result));
-        }))
+        let export = self.exports.get(name).copied();
+        assert!(self.version == AdapterVersion::One || export.is_some(), "no `{name}`");
+        export.ok_or(LinkStop::NeedsVersion2)
     }
 
     fn make_callable(&mut self, function: &LiftedFunction) -> LinkResult<()> {
-        let CallOptions { realloc, post_return, .. } = function.options.clone()?;
-        self.callable.extend([Some(function.core), realloc, post_return].into_iter().flatten());
+        let CallOptions { realloc, post_return, callback, .. } = function.options.clone()?;
+        self.callable.insert(function.core);
+        self.callable.extend([realloc, post_return, callback].into_iter().flatten());
         Ok(())
     }
 
@@ -242,17 +160,31 @@ impl<'a> WasiAdapter<'a> {
         Ok(FlatValues(address_in(&self.output, self.export("flat_values")?)))
     }
 
-    /// Returns the linked module of a component whose `entry` is the function `target`.
-    pub fn finish_world(mut self, entry: &WorldEntry, target: u32) -> LinkResult<Vec<u8>> {
-        let hook = self.hooks[entry.function];
+    /// Returns the linked module of a component whose `entry` is `function`.
+    pub fn finish_world(
+        mut self,
+        entry: &WorldEntry,
+        function: &LiftedFunction,
+    ) -> LinkResult<Vec<u8>> {
+        if entry.version == WasiVersion::V0_3 {
+            let described = self.table.function(function)?;
+            if described.flat != if entry.is_handler() { [1, 8] } else { [0, 1] } {
+                return Err(entry.has_other_type());
+            }
+            self.make_callable(function)?;
+            self.write_hooks(Some(entry));
+            let start = self.exports[entry.start];
+            return self.finish_with(start, described.address);
+        }
+        let (hook, target) = (self.hooks[entry.function], function.core);
         let ty = self.output.type_of(hook).clone();
-        if *self.output.type_of(target) != ty {
-            let name = format!("{}#{}", entry.interface, entry.function);
-            return Err(LinkError::Signature(name).into());
+        let is_async = function.options.as_ref().is_ok_and(|options| options.is_async);
+        if *self.output.type_of(target) != ty || is_async {
+            return Err(entry.has_other_type());
         }
         self.write_hooks(Some(entry));
         self.output.write(hook, |code| {
-            (0..ty.params().len() as u32).for_each(|index| _ = code.local_get(index));
+            imports::push_parameters(code, &ty);
             code.call(target);
         });
         let start = self.exports[entry.start];
@@ -266,32 +198,46 @@ impl<'a> WasiAdapter<'a> {
     ) -> LinkResult<Vec<u8>> {
         let (invoke, mut exports) = (self.export("invoke")?, Vec::new());
         for (name, function) in functions {
-            if let (address, false) = self.table.function(function)? {
-                let [text, len] = self.table.name(name)?;
-                exports.push([text, len, address]);
+            let DescribedFunction { address, has_handles, .. } = self.table.function(function)?;
+            if has_handles && self.version < AdapterVersion::Three {
+                continue;
+            }
+            let [text, len] = self.table.name(name)?;
+            // The adapter refuses a function with handles by its name.
+            exports.push([text, len, if has_handles { 0 } else { address }]);
+            if !has_handles {
                 self.make_callable(function)?;
                 self.summary.functions.push(signature(name, &self.types[function.ty], self.types));
             }
         }
-        if exports.is_empty() {
+        if self.summary.functions.is_empty() {
             return Err(LinkError::NoEntry.into());
         }
         let list = [self.table.add(exports.as_flattened())?, exports.len() as u32];
-        let list = self.table.add(&list)?.cast_signed();
+        let list = self.table.add(&list)?;
         self.write_hooks(None);
-        let ty = FuncType::new([], []);
-        let start = self.output.generate(&ty, |code| _ = code.i32_const(list).call(invoke));
+        self.finish_with(invoke, list)
+    }
+
+    /// Finishes a module whose run passes an address in the table to `export`.
+    fn finish_with(mut self, export: u32, address: u32) -> LinkResult<Vec<u8>> {
+        let start = self.output.generate(&FuncType::new([], []), |code| {
+            code.i32_const(address.cast_signed()).call(export);
+        });
         self.finish(start)
     }
 
     fn write_hooks(&mut self, entry: Option<&WorldEntry>) {
-        let flat = self.flat_values().ok();
+        let (flat, is_handler) = (self.flat_values().ok(), entry.map(WorldEntry::is_handler));
         let typed = |function: &u32| (*function, self.output.type_of(*function).clone());
         let callable: Vec<_> = self.callable.iter().map(typed).collect();
         for (name, hook) in &self.hooks {
             self.output.write(*hook, |code| match (*name, self.current_memory, flat) {
-                ("is_handler", ..) => _ = code.i32_const((entry == Some(&HANDLER)).into()),
-                ("is_command", ..) => _ = code.i32_const((entry == Some(&COMMAND)).into()),
+                ("is_handler", ..) => _ = code.i32_const((is_handler == Some(true)).into()),
+                ("is_command", ..) => _ = code.i32_const((is_handler == Some(false)).into()),
+                ("replace_context", ..) if let Some(context) = self.context => {
+                    code.global_get(context).local_get(0).global_set(context);
+                }
                 ("allocate", ..) => {
                     for realloc in &self.reallocs {
                         code.global_get(self.current_realloc).i32_const(realloc.cast_signed());
@@ -318,7 +264,7 @@ impl<'a> WasiAdapter<'a> {
         let mut exports = ExportSection::new();
         exports.export("memory", ExportKind::Memory, 0).export("_start", ExportKind::Func, start);
         let mut module = self.output.finish(&self.memory.section(), &exports);
-        if self.linkage == Linkage::Memories {
+        if self.current_memory.is_some() {
             let memory_base = self.hooks["memory_base"];
             module =
                 lower_linked(&module, AdapterFunctions { end: self.functions_end, memory_base })?;
@@ -331,7 +277,7 @@ impl<'a> WasiAdapter<'a> {
 /// Returns the adapter of a linked component. The adapter's constants identify such a module.
 fn adapter_of(module: &[u8]) -> Option<CoreModule<'static>> {
     let constants = CoreModule::parse(module).ok()?.data.first()?.data;
-    let mut adapters = [ADAPTER_1, ADAPTER_2].into_iter().flat_map(CoreModule::parse);
+    let mut adapters = ADAPTERS.into_iter().flat_map(CoreModule::parse);
     adapters.find(|adapter| adapter.data.first().is_some_and(|first| first.data == constants))
 }
 

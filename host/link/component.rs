@@ -9,10 +9,10 @@ use wasmparser::{
     Payload, TypeRef, ValidPayload, Validator, WasmFeatures,
 };
 
-use super::adapter::{ENTRIES, WasiAdapter, without_version};
+use super::adapter::{ENTRIES, WasiAdapter};
 use super::core_module::{CoreModule, items};
 use super::error::{
-    INSTANCES_MAX, LinkError, LinkResult, LinkStop, Linkage, NESTING_MAX, REPEATED_BYTES_MAX,
+    AdapterVersion, INSTANCES_MAX, LinkError, LinkResult, LinkStop, NESTING_MAX, REPEATED_BYTES_MAX,
 };
 use super::instance::instantiate;
 use super::scope::{
@@ -21,6 +21,9 @@ use super::scope::{
 
 /// The features that the linker can copy. The gate decides which of them may run.
 const FEATURES: WasmFeatures = compute_lower::features().union(WasmFeatures::COMPONENT_MODEL);
+/// The further ones of version 3.
+const FEATURES_OF_0_3: WasmFeatures =
+    WasmFeatures::CM_ASYNC.union(WasmFeatures::CM_MAP).union(WasmFeatures::CM_IMPLEMENTS);
 
 /// Links a component in binary format: a command, an HTTP handler, or one that exports functions.
 /// The output is a valid command for WASI preview 1, and is the same each time. Time and memory are
@@ -30,23 +33,38 @@ const FEATURES: WasmFeatures = compute_lower::features().union(WasmFeatures::COM
 ///
 /// [`LinkError`] names what the component needs and the node lacks.
 pub fn link(component: &[u8]) -> Result<Vec<u8>, LinkError> {
-    check_kind(component)?;
-    let (types, mut linkage) = (validate(component)?, Linkage::Wasi);
+    if !names_wasi_0_3(component)?
+        && let Ok(module) = link_from(AdapterVersion::One, FEATURES, component)
+    {
+        return Ok(module);
+    }
+    link_from(AdapterVersion::Three, FEATURES | FEATURES_OF_0_3, component)
+}
+
+fn link_from(
+    mut version: AdapterVersion,
+    features: WasmFeatures,
+    component: &[u8],
+) -> Result<Vec<u8>, LinkError> {
+    let (types, mut has_memories) = (validate(component, features)?, false);
     loop {
-        match link_as(linkage, component, &types) {
+        let adapter = WasiAdapter::new(version, has_memories, &types[&component.as_ptr()]);
+        match adapter.and_then(|adapter| link_with(adapter, component, &types)) {
             Ok(module) => return Ok(module),
             Err(LinkStop::Refused(error)) => return Err(error),
-            Err(LinkStop::Needs(later)) => linkage = later,
+            Err(LinkStop::NeedsVersion2) => {}
+            Err(LinkStop::NeedsMemories) => has_memories = true,
         }
+        version = version.max(AdapterVersion::Two);
     }
 }
 
 /// The types of a component and of each one in it, by the address of its bytes.
 type ComponentTypes = HashMap<*const u8, Types>;
 
-fn validate(component: &[u8]) -> Result<ComponentTypes, LinkError> {
-    let (mut validator, mut parser) = (Validator::new_with_features(FEATURES), Parser::new(0));
-    parser.set_features(FEATURES);
+fn validate(component: &[u8], features: WasmFeatures) -> Result<ComponentTypes, LinkError> {
+    let (mut validator, mut parser) = (Validator::new_with_features(features), Parser::new(0));
+    parser.set_features(features);
     let (mut types, mut open, mut functions) = (ComponentTypes::new(), Vec::new(), Vec::new());
     for payload in parser.parse_all(component) {
         let payload = payload?;
@@ -66,20 +84,24 @@ fn validate(component: &[u8]) -> Result<ComponentTypes, LinkError> {
     Ok(types)
 }
 
-fn link_as(linkage: Linkage, component: &[u8], types: &ComponentTypes) -> LinkResult<Vec<u8>> {
+fn link_with<'a>(
+    adapter: WasiAdapter<'a>,
+    component: &'a [u8],
+    types: &'a ComponentTypes,
+) -> LinkResult<Vec<u8>> {
     let mut linker = ComponentLinker {
-        adapter: WasiAdapter::new(linkage, &types[&component.as_ptr()])?,
+        adapter,
         types,
         instances_left: INSTANCES_MAX,
         bytes_left: component.len() + REPEATED_BYTES_MAX,
     };
     let exports = linker.evaluate(component, None, 0)?;
     for entry in &ENTRIES {
-        let is_entry = |(name, _): &(&&str, _)| without_version(name) == Some(entry.interface);
+        let is_entry = |(name, _): &(&&str, _)| entry.is_named(name);
         if let Some((_, ComponentValue::Instance(functions))) = exports.iter().find(is_entry)
             && let Some(ComponentValue::Lifted(target)) = functions.get(entry.function)
         {
-            return linker.adapter.finish_world(entry, target.core);
+            return linker.adapter.finish_world(entry, target);
         }
     }
     linker.adapter.finish_library(&exported_functions(&exports))
@@ -104,13 +126,11 @@ fn exported_functions<'a>(exports: &'a NamedValues<'_>) -> Vec<(String, &'a Lift
     found
 }
 
-/// Refuses WASI 0.3 and deep nesting by name, before the validator finds another reason.
-fn check_kind(component: &[u8]) -> Result<(), LinkError> {
-    let check = |name: &str| match name.starts_with("wasi:") && name.contains("@0.3.") {
-        true => Err(LinkError::Wasi03(name.to_owned())),
-        false => Ok(()),
-    };
-    let mut depth = 0_usize;
+/// Returns whether an import or an export is of WASI 0.3. Refuses deep nesting by name, before the
+/// validator finds another reason.
+fn names_wasi_0_3(component: &[u8]) -> Result<bool, LinkError> {
+    let is_of_0_3 = |name: &str| name.starts_with("wasi:") && name.contains("@0.3.");
+    let (mut depth, mut is_found) = (0_usize, false);
     for payload in Parser::new(0).parse_all(component).map_while(Result::ok) {
         match payload {
             Payload::Version { .. } => depth += 1,
@@ -119,15 +139,15 @@ fn check_kind(component: &[u8]) -> Result<(), LinkError> {
                 return Err(LinkError::Nesting);
             }
             Payload::ComponentImportSection(imports) => {
-                imports.into_iter().flatten().try_for_each(|import| check(import.name.name))?;
+                is_found |= imports.into_iter().flatten().any(|it| is_of_0_3(it.name.name));
             }
             Payload::ComponentExportSection(exports) => {
-                exports.into_iter().flatten().try_for_each(|export| check(export.name.name))?;
+                is_found |= exports.into_iter().flatten().any(|it| is_of_0_3(it.name.name));
             }
             _ => {}
         }
     }
-    Ok(())
+    Ok(is_found)
 }
 
 struct ComponentLinker<'a> {
@@ -221,7 +241,7 @@ impl<'a> ComponentLinker<'a> {
                         self.adapter.resources.entry(id.resource()).or_insert(name);
                     }
                 }
-                Ok(ComponentValue::Interface(name))
+                Ok(ComponentValue::Interface(import.name.implements.unwrap_or(name)))
             }
             _ => Err(LinkError::UnknownImport(name.to_owned()).into()),
         }

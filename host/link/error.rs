@@ -20,20 +20,25 @@ pub enum LinkError {
     /// The validator's message.
     #[error("is not valid, or uses a feature that components may not use: {}", quoted(.0))]
     Invalid(String),
-    /// The name of an import or export of WASI 0.3.
-    #[error("needs WASI 0.3 ({}), which is not supported; {FOR_WASI_02}", quoted(.0))]
-    Wasi03(String),
-    #[error("is async, and so needs WASI 0.3, which is not supported; {FOR_WASI_02}")]
-    Async,
+    /// A feature of the component model that is still gated.
+    #[error("uses {0}, which WASI 0.3 does not include; {WITH_DEFAULTS}")]
+    Gated(&'static str),
+    #[error(
+        "calls an async function of another component; remove `async` from that function in the \
+        WIT file, or {AS_ONE}"
+    )]
+    AsyncCall,
+    #[error("passes a stream or a future to another component; pass a list instead, or {AS_ONE}")]
+    SharedStream,
     /// The name of an import that is neither a function, nor a type, nor an interface of these.
     #[error("imports {}, which the node does not provide; remove it from its world", quoted(.0))]
     UnknownImport(String),
     /// The name of an imported or exported function.
-    #[error("gives {} another type than WASI 0.2 does; use the standard WIT files", quoted(.0))]
+    #[error("gives {} another type than WASI does; use the standard WIT files", quoted(.0))]
     Signature(String),
     #[error(
-        "exports neither `wasi:cli/run` nor `wasi:http/incoming-handler` of WASI 0.2, nor a \
-        function without resources in its signature"
+        "exports neither `wasi:cli/run` nor an HTTP handler of WASI 0.2.x or 0.3.x, nor a function \
+        without resources, streams and futures in its signature"
     )]
     NoEntry,
     /// A feature of the component model.
@@ -52,25 +57,38 @@ pub enum LinkError {
     Table,
 }
 
-const FOR_WASI_02: &str = "build it for WASI 0.2: with `--sync` in componentize-qjs, or with \
-    `--backend-qjs-disable-async` in jco";
+const WITH_DEFAULTS: &str = "build it without threads and experimental options: in Rust with the \
+    crate `wasip3` for `wasm32-wasip2`, in Python with componentize-py, and in JavaScript with \
+    `--backend qjs` in jco";
+const AS_ONE: &str = "build both parts as one component: as crates of one Rust program, or as \
+    modules of one in Python or JavaScript";
 
-/// The ways to link a component. Each gets the first one that is enough for it.
+/// The features of the component model that the validator names, and that no release of WASI has.
+const GATED: [(WasmFeatures, &str); 4] = [
+    (WasmFeatures::CM_THREADING, "cooperative threads"),
+    (WasmFeatures::CM_ASYNC_STACKFUL, "an async function without a callback"),
+    (WasmFeatures::CM_MORE_ASYNC_BUILTINS, "a synchronous read or write, or an async cancellation"),
+    (WasmFeatures::CM_ERROR_CONTEXT, "`error-context`"),
+];
+
+/// The versions of the linker and of its adapter. A component gets the first one that is enough.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Linkage {
-    /// Version 1: a command or a handler that needs only WASI.
-    Wasi,
-    /// Version 2, with one memory behind the adapter's.
-    OneMemory,
-    /// Version 2, with memories that the lowering merges.
-    Memories,
+pub enum AdapterVersion {
+    /// For a command or a handler with one memory that needs only WASI 0.2.
+    One,
+    /// Adds composed components, their resources and memories, and exported functions.
+    Two,
+    /// Adds WASI 0.3, async functions, and maps.
+    Three,
 }
 
 /// The reason why an attempt to link has ended.
 #[derive(Clone)]
 pub enum LinkStop {
     Refused(LinkError),
-    Needs(Linkage),
+    NeedsVersion2,
+    /// The component has several memories, which the lowering must merge.
+    NeedsMemories,
 }
 
 impl<E: Into<LinkError>> From<E> for LinkStop {
@@ -90,9 +108,12 @@ pub fn quoted(text: &str) -> String {
 
 impl From<wasmparser::Error> for LinkError {
     fn from(error: wasmparser::Error) -> Self {
-        match error.missing_wasm_feature() {
-            Some(WasmFeatures::CM_ASYNC) => Self::Async,
-            _ => Self::Invalid(error.to_string()),
+        match GATED.iter().find(|(feature, _)| error.missing_wasm_feature() == Some(*feature)) {
+            Some((_, name)) => Self::Gated(name),
+            None if error.message().ends_with("for canonical function") => {
+                Self::Gated("a later built-in, such as `stream.forward`")
+            }
+            None => Self::Invalid(error.to_string()),
         }
     }
 }

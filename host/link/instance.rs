@@ -255,6 +255,13 @@ impl CoreInstance<'_, '_> {
         let mut function = self.new_function_with_parsed_locals(body)?;
         for operator in body.get_operators_reader()? {
             let operator = operator?;
+            if let Operator::Call { function_index } = operator
+                && let callee = self.function_index(function_index)?
+                && let Some(instruction) = self.output.inlined.get(&callee)
+            {
+                function.instruction(instruction);
+                continue;
+            }
             let shifted = match operator {
                 Operator::MemorySize { .. } => Some(ShiftedOperator::Size),
                 Operator::MemoryGrow { .. } => Some(ShiftedOperator::Grow),

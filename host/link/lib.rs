@@ -1,9 +1,9 @@
-//! Links a WASI 0.2 component into one core module for WASI preview 1, which the gate, the meter
-//! and each engine then treat like any other.
+//! Links a component for WASI 0.2 or 0.3 into one core module for preview 1, which the gate, the
+//! meter and each engine then treat like any other.
 //!
 //! A component has no code of its own: its sections say how to instantiate core modules. The linker
 //! does that ahead of time, and merges the instances. The *adapter*
-//! (`guest-workloads/rust/wasi-adapter`) implements WASI 0.2 as one more instance.
+//! (`guest-workloads/rust/wasi-adapter`) implements WASI as one more instance.
 //!
 //! A library and its *driver* are merged in the same way.
 //!
@@ -24,6 +24,8 @@ mod memory;
 mod instance;
 // The index spaces of a component.
 mod scope;
+// The names of interfaces, and of the adapter's exports.
+mod wasi_names;
 // WIT types as text.
 mod signature;
 // Types and functions, described for the adapter.

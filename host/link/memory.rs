@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use wasm_encoder::ValType::I32;
 use wasm_encoder::{BlockType, FuncType, InstructionSink, MemorySection, MemoryType};
 
-use super::error::{LinkError, LinkResult, LinkStop, Linkage};
+use super::error::{LinkError, LinkResult, LinkStop};
 use super::output::LinkedModule;
 
 pub const PAGE_BYTES: u32 = 65_536;
@@ -41,14 +41,14 @@ pub struct MemoryLayout {
 }
 
 impl MemoryLayout {
-    pub fn new(linkage: Linkage) -> Self {
-        Self { is_separate: linkage == Linkage::Memories, ..Self::default() }
+    pub fn new(is_separate: bool) -> Self {
+        Self { is_separate, ..Self::default() }
     }
 
     /// Returns the index of the memory in the linked module.
     pub fn define(&mut self, memory: wasmparser::MemoryType) -> LinkResult<u32> {
         if !self.is_separate && !self.defined.is_empty() {
-            return Err(LinkStop::Needs(Linkage::Memories));
+            return Err(LinkStop::NeedsMemories);
         }
         let unsupported = match memory {
             _ if memory.shared => "shared memory",

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use wasm_encoder::{
     CodeSection, CompositeInnerType, ConstExpr, DataCountSection, DataSection, ElementSection,
     Elements, EntityType, ExportSection, FuncType, Function, FunctionSection, GlobalSection,
-    GlobalType, ImportSection, InstructionSink, MemorySection, Module, NameMap, NameSection,
-    StartSection, SubType, TableSection, TagSection, TypeSection,
+    GlobalType, ImportSection, Instruction, InstructionSink, MemorySection, Module, NameMap,
+    NameSection, StartSection, SubType, TableSection, TagSection, TypeSection,
 };
 
 /// The value of a constant expression. Expressions are folded, because one may read only imported
@@ -50,6 +50,8 @@ pub struct LinkedModule<'a> {
     /// Functions in `ref.func`, which a module must declare.
     pub referenced: BTreeSet<u32>,
     pub function_names: BTreeMap<u32, &'a str>,
+    /// Functions of one instruction, which takes the place of each call.
+    pub inlined: BTreeMap<u32, Instruction<'static>>,
 }
 
 impl LinkedModule<'_> {

@@ -1,6 +1,9 @@
 //! The index spaces of a component. The validator has checked all indices and types before, so only
 //! the values of items are tracked.
 
+// The built-ins of async functions.
+mod builtin;
+
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, HashMap};
 use std::rc::Rc;
@@ -12,6 +15,7 @@ use wasmparser::{
     ComponentOuterAliasKind as OuterKind, ComponentType, ExternalKind,
 };
 
+pub use self::builtin::{PipeEndKind, TaskBuiltin};
 use super::error::{LinkError, LinkResult};
 use super::instance::IndexSpaces;
 
@@ -46,6 +50,8 @@ pub struct CallOptions {
     pub memory: Option<u32>,
     pub realloc: Option<u32>,
     pub post_return: Option<u32>,
+    pub is_async: bool,
+    pub callback: Option<u32>,
 }
 
 /// A resource type that a component instance defines.
@@ -67,17 +73,26 @@ pub enum CoreValue<'a> {
 /// A core function that the component model provides.
 #[derive(Clone)]
 pub enum LoweredFunction<'a> {
-    /// A call of the host.
-    Host {
-        interface: Option<&'a str>,
-        name: &'a str,
-        options: CallOptions,
-    },
+    Host(ImportedCall<'a>),
     /// A call of another component.
     Guest(Rc<LiftedFunction>, CallOptions),
-    Drop(ResourceId),
+    Drop {
+        resource: ResourceId,
+        /// Whether the dropping component defines the type.
+        is_own: bool,
+    },
     New(Rc<DefinedResource>),
     Representation(Rc<DefinedResource>),
+    Task(TaskBuiltin),
+}
+
+/// A call of the host.
+#[derive(Clone, Copy)]
+pub struct ImportedCall<'a> {
+    pub interface: Option<&'a str>,
+    pub name: &'a str,
+    pub ty: ComponentFuncTypeId,
+    pub options: CallOptions,
 }
 
 pub type CoreExports<'a> = BTreeMap<&'a str, CoreValue<'a>>;
@@ -164,19 +179,21 @@ impl<'a> ComponentScope<'a> {
                 match self.at(Kind::Func, func_index) {
                     ComponentValue::Lifted(function) => LoweredFunction::Guest(function, options),
                     ComponentValue::Imported(interface, name) => {
-                        LoweredFunction::Host { interface, name, options }
+                        let ty = self.types.component_function_at(func_index);
+                        LoweredFunction::Host(ImportedCall { interface, name, ty, options })
                     }
                     _ => unreachable!("the validator has checked the kind"),
                 }
             }
             CanonicalFunction::ResourceDrop { resource } => {
-                LoweredFunction::Drop(self.resource_id(resource))
+                let resource = self.resource_id(resource);
+                LoweredFunction::Drop { resource, is_own: self.resources.contains_key(&resource) }
             }
             CanonicalFunction::ResourceNew { resource } => LoweredFunction::New(defined(resource)),
             CanonicalFunction::ResourceRep { resource } => {
                 LoweredFunction::Representation(defined(resource))
             }
-            _ => return Err(LinkError::Unsupported("async functions or threads").into()),
+            other => LoweredFunction::Task(TaskBuiltin::of(other, self)?),
         };
         self.core_values.push(ExternalKind::Func, CoreValue::Lowered(lowered));
         Ok(())
@@ -193,6 +210,8 @@ impl<'a> ComponentScope<'a> {
                 }
                 CanonicalOption::Realloc(index) => options.realloc = function(index)?,
                 CanonicalOption::PostReturn(index) => options.post_return = function(index)?,
+                CanonicalOption::Async => options.is_async = true,
+                CanonicalOption::Callback(index) => options.callback = function(index)?,
                 _ => return Err(LinkError::Unsupported("strings that are not UTF-8").into()),
             }
         }

@@ -39,6 +39,9 @@ impl TypeWriter<'_> {
             Wit::Primitive(PrimitiveValType::F64) => self.text += "f64",
             Wit::Primitive(primitive) => self.text += &primitive.to_string(),
             Wit::List { element, .. } => self.members("list<", [("", Some(*element))], ">"),
+            Wit::Map { key, value, .. } => {
+                self.members("map<", [("", Some(*key)), ("", Some(*value))], ">");
+            }
             Wit::Option { ty, .. } => self.members("option<", [("", Some(*ty))], ">"),
             Wit::Result { ok, err, .. } => self.members("result<", [("", *ok), ("", *err)], ">"),
             Wit::Tuple(it) => {

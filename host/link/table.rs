@@ -7,8 +7,8 @@ use wasmparser::PrimitiveValType as Primitive;
 use wasmparser::component_types::{ComponentDefinedType, ComponentDefinedTypeId, ComponentValType};
 use wasmparser::types::Types;
 
-use super::error::{LinkError, LinkResult, TABLE_BYTES_MAX};
-use super::scope::{CallOptions, DefinedResource, LiftedFunction};
+use super::error::{AdapterVersion, LinkError, LinkResult, TABLE_BYTES_MAX};
+use super::scope::{CallOptions, DefinedResource, LiftedFunction, PipeEndKind};
 use super::signature::resolved;
 
 /// The adapter's `Kind`.
@@ -29,6 +29,7 @@ enum ValueKind {
     Flags,
     Own,
     Borrow,
+    Map,
 }
 
 /// A type in the table. The validator limits the size of a type, so no number overflows.
@@ -40,6 +41,17 @@ struct DescribedType {
     /// Number of flat values.
     flat: u32,
     has_handles: bool,
+    /// Whether a handle is a stream or a future.
+    has_streams: bool,
+}
+
+/// A function in the table.
+pub struct DescribedFunction {
+    pub address: u32,
+    /// The numbers of its flat parameters and results.
+    pub flat: [u32; 2],
+    pub has_handles: bool,
+    pub has_streams: bool,
 }
 
 #[derive(PartialEq, Eq, Hash)]
@@ -53,6 +65,7 @@ type TypeMember<'a> = (&'a str, Option<ComponentValType>);
 
 pub struct AdapterTable<'a> {
     types: &'a Types,
+    version: AdapterVersion,
     /// The address of the first byte in the adapter's memory.
     pub start: u32,
     pub bytes: Vec<u8>,
@@ -60,8 +73,8 @@ pub struct AdapterTable<'a> {
 }
 
 impl<'a> AdapterTable<'a> {
-    pub fn new(types: &'a Types, start: u32) -> Self {
-        Self { types, start, bytes: Vec::new(), described: HashMap::new() }
+    pub fn new(types: &'a Types, version: AdapterVersion, start: u32) -> Self {
+        Self { types, version, start, bytes: Vec::new(), described: HashMap::new() }
     }
 
     /// Adds a structure, and returns its address.
@@ -74,22 +87,50 @@ impl<'a> AdapterTable<'a> {
         Ok([self.add_bytes(name.as_bytes())?, name.len() as u32])
     }
 
-    /// Adds a `Function`. The second value says whether it takes or returns handles.
-    pub fn function(&mut self, function: &LiftedFunction) -> LinkResult<(u32, bool)> {
+    /// Adds a `Function`.
+    pub fn function(&mut self, function: &LiftedFunction) -> LinkResult<DescribedFunction> {
         let (ty, options) = (&self.types[function.ty], function.options.clone()?);
         let parameters = ty.params.iter().map(|(name, ty)| (name.as_str(), Some(*ty)));
         let parameters = self.compound(ValueKind::Record, parameters)?;
-        let result = self.compound(ValueKind::Tuple, ty.result.map(|ty| ("", Some(ty))))?;
+        let result = self.result(ty.result)?;
+        let mut words = guest(options).to_vec();
         let post_return = options.post_return.unwrap_or(0);
-        let words = [function.core, post_return, parameters.address, result.address];
-        let address = self.add(&[&guest(options)[..], &words].concat())?;
-        Ok((address, parameters.has_handles || result.has_handles))
+        words.extend([function.core, post_return, parameters.address, result.address]);
+        if self.version >= AdapterVersion::Three {
+            words.push(options.callback.unwrap_or(0));
+        }
+        Ok(DescribedFunction {
+            address: self.add(&words)?,
+            flat: [parameters.flat, result.flat],
+            has_handles: parameters.has_handles || result.has_handles,
+            has_streams: parameters.has_streams || result.has_streams,
+        })
     }
 
     /// Adds an `Import`.
-    pub fn import(&mut self, function: &LiftedFunction, caller: CallOptions) -> LinkResult<u32> {
-        let (function, _) = self.function(function)?;
-        self.add(&[&guest(caller)[..], &[function]].concat())
+    pub fn import(&mut self, function: &DescribedFunction, caller: CallOptions) -> LinkResult<u32> {
+        self.add_for(caller, &[function.address])
+    }
+
+    /// Adds a `Port`.
+    pub fn port(
+        &mut self,
+        kind: PipeEndKind,
+        item: Option<ComponentValType>,
+        options: CallOptions,
+    ) -> LinkResult<u32> {
+        let item = item.map(|ty| self.value(ty)).transpose()?.unwrap_or_default();
+        self.add_for(options, &[kind as u32, item.address])
+    }
+
+    /// Adds a `Return`.
+    pub fn task_return(
+        &mut self,
+        result: Option<ComponentValType>,
+        options: CallOptions,
+    ) -> LinkResult<u32> {
+        let result = self.result(result)?;
+        self.add_for(options, &[result.address])
     }
 
     /// Returns the address of a `ResourceType`, which is also its identity.
@@ -99,6 +140,15 @@ impl<'a> AdapterTable<'a> {
         }
         let address = self.add(&[resource.instance, resource.destructor.clone()?.unwrap_or(0)])?;
         Ok(*resource.address.get_or_init(|| address))
+    }
+
+    /// Adds a structure that begins with a `Guest`.
+    fn add_for(&mut self, options: CallOptions, words: &[u32]) -> LinkResult<u32> {
+        self.add(&[&guest(options), words].concat())
+    }
+
+    fn result(&mut self, ty: Option<ComponentValType>) -> LinkResult<DescribedType> {
+        self.compound(ValueKind::Tuple, ty.map(|ty| ("", Some(ty))))
     }
 
     fn add_bytes(&mut self, bytes: &[u8]) -> LinkResult<u32> {
@@ -161,17 +211,24 @@ impl<'a> AdapterTable<'a> {
             }
             Wit::Enum(it) => self.compound(Kind::Variant, it.iter().map(|it| (it.as_str(), None))),
             Wit::Flags(it) => self.compound(Kind::Flags, it.iter().map(|it| (it.as_str(), None))),
-            _ => Err(LinkError::Unsupported("a type beyond those of WASI 0.2").into()),
+            Wit::Stream { .. } | Wit::Future { .. } => {
+                Ok(DescribedType { has_streams: true, ..self.scalar(Kind::Own, 4)? })
+            }
+            Wit::Map { key, value, .. } => {
+                let entry = self.compound(Kind::Tuple, [("", Some(*key)), ("", Some(*value))])?;
+                let [name, len] = self.name("")?;
+                let (layout, _) = layout(Kind::Map, &[entry]);
+                self.add_type(Kind::Map, layout, &[[name, len, entry.address, 0]])
+            }
+            _ => Err(LinkError::Unsupported("a type beyond those of WASI 0.3").into()),
         }
     }
 
     fn scalar(&mut self, kind: ValueKind, size: u32) -> LinkResult<DescribedType> {
         let has_handles = matches!(kind, ValueKind::Own | ValueKind::Borrow);
-        self.add_type(
-            kind,
-            DescribedType { address: 0, size, align: size, flat: 1, has_handles },
-            &[],
-        )
+        let layout =
+            DescribedType { size, align: size, flat: 1, has_handles, ..Default::default() };
+        self.add_type(kind, layout, &[])
     }
 
     fn compound<'b>(
@@ -212,7 +269,7 @@ fn layout(kind: ValueKind, members: &[DescribedType]) -> (DescribedType, Vec<u32
     let max = |of: fn(&DescribedType) -> u32| members.iter().map(of).max().unwrap_or(0);
     let (mut align, mut offsets) = (max(|it| it.align).max(1), vec![0; members.len()]);
     let (end, flat) = match kind {
-        ValueKind::String | ValueKind::List => {
+        ValueKind::String | ValueKind::List | ValueKind::Map => {
             align = 4;
             (8, 2)
         }
@@ -236,6 +293,7 @@ fn layout(kind: ValueKind, members: &[DescribedType]) -> (DescribedType, Vec<u32
         }
     };
     let has_handles = members.iter().any(|member| member.has_handles);
+    let has_streams = members.iter().any(|member| member.has_streams);
     let size = end.next_multiple_of(align);
-    (DescribedType { address: 0, size, align, flat, has_handles }, offsets)
+    (DescribedType { address: 0, size, align, flat, has_handles, has_streams }, offsets)
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::symbols::source_places;
 
 /// The crates of Rust's standard library, and the namespaces of that of C++.
-const LIBRARY_ROOTS: [&str; 13] = [
+const LIBRARY_ROOTS: [&str; 14] = [
     "std",
     "core",
     "alloc",
@@ -18,6 +18,7 @@ const LIBRARY_ROOTS: [&str; 13] = [
     "wasi",
     "wasip1",
     "wasip2",
+    "wasip3",
     "wit_bindgen",
     "wit_bindgen_rt",
 ];

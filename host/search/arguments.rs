@@ -24,6 +24,8 @@ enum ArgumentType {
     Char,
     Text,
     List(Box<Self>),
+    /// Its entry is a tuple of a key and a value.
+    Map(Box<Self>),
     Optional(Box<Self>),
     Tuple(TypeMembers),
     Record(TypeMembers),
@@ -120,6 +122,7 @@ impl ArgumentType {
             "char" => Self::Char,
             "string" => Self::Text,
             "list" => Self::List(all.pop()?.1.into()),
+            "map" => Self::Map(Self::Tuple(all).into()),
             "option" => Self::Optional(all.pop()?.1.into()),
             "tuple" => Self::Tuple(all),
             "record" => Self::Record(all),
@@ -167,6 +170,7 @@ impl ArgumentType {
             }
             Self::Text => *value = json!(mutated_text(value.as_str().unwrap_or_default(), bytes)),
             Self::List(item) => item.mutate_list(value, bytes),
+            Self::Map(entry) => entry.mutate_map(value, bytes),
             Self::Optional(_) if bytes.rng.u8(..4) == 0 => *value = Value::Null,
             Self::Optional(inner) if matches!(**inner, Self::Optional(_)) => {
                 mutate_payload("some", inner, value, bytes);
@@ -188,6 +192,18 @@ impl ArgumentType {
                 *value = all.iter().filter(|_| bytes.rng.bool()).map(|it| &*it.0).collect();
             }
         }
+    }
+
+    /// Changes an object whose entries have this type. A new key of another type is quoted.
+    fn mutate_map(&self, value: &mut Value, bytes: &mut InputMutator<'_>) {
+        let entries = value.as_object().into_iter().flatten();
+        let mut list = entries.map(|(key, value)| json!([key, value])).collect();
+        self.mutate_list(&mut list, bytes);
+        let entry = |pair: &Value| {
+            let key = pair[0].as_str().map_or_else(|| pair[0].to_string(), str::to_owned);
+            (key, pair[1].clone())
+        };
+        *value = list.as_array().into_iter().flatten().map(entry).collect();
     }
 
     /// Changes a list of this type.

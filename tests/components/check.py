@@ -38,14 +38,15 @@ def run_and_verify(node: Node, module: str, *options: str) -> tuple[dict, bytes]
 
 
 def tutorial(node: Node) -> None:
-    """Runs the `bash` blocks of the tutorial. Its comments are the lines that they print."""
+    """Runs the `bash` blocks of the tutorial and of the guide. Their comments are the lines that they print."""
     repository = node.work / "repository"
     shutil.copytree(ROOT / "examples/components", repository / "examples/components")
     shutil.copy(ROOT / "LICENSE", repository)
     (repository / "target").mkdir()
     (repository / "node_modules").symlink_to(NPM / "node_modules")
     env = node.env | {"NODE": str(node.program)}
-    for block in re.findall(r"```bash\n(.*?)```", (ROOT / "docs/tutorial.md").read_text(), re.DOTALL):
+    pages = "".join((ROOT / f"docs/{name}.md").read_text() for name in ["tutorial", "components"])
+    for block in re.findall(r"```bash\n(.*?)```", pages, re.DOTALL):
         # CI has installed the tools. Node.js has the same name as the node.
         script = re.sub(r"^(rustup|pip|npm) .*\n", "", block, flags=re.MULTILINE)
         script = 'node() { "$NODE" "$@"; }\n' + script

@@ -51,7 +51,7 @@ fn ordinary_modules() -> Vec<(String, Vec<u8>)> {
     }
     files.retain(|file| file.extension().is_some_and(|extension| extension == "wasm"));
     // The adapter is a part of linked modules, and no guest.
-    files.retain(|file| !file.ends_with("wasi-adapter-v2.wasm"));
+    files.retain(|file| !file.ends_with("wasi-adapter-v3.wasm"));
     files.sort();
     files
         .into_iter()

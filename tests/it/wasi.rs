@@ -8,6 +8,7 @@ mod functions;
 mod observed;
 mod paths;
 mod programs;
+mod tasks;
 mod trees;
 mod changes;
 

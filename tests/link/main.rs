@@ -14,6 +14,7 @@ use wasmparser::{Validator, WasmFeatures};
 const VECTORS: [&str; 3] =
     ["link-v1-command.wasm", "link-v1-handler.wasm", "link-v1-instances.wat"];
 const VECTORS_2: [&str; 2] = ["link-v2-function.wasm", "link-v2-parts.wat"];
+const VECTORS_3: [&str; 2] = ["link-v3-events.wat", "link-v3-map.wat"];
 
 fn vector(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/vectors").join(name)
@@ -38,8 +39,12 @@ fn command(fields: &str) -> Result<Vec<u8>, LinkError> {
 
 /// Links a command that imports a function `name` without parameters, with a result of `u64`.
 fn importing(interface: &str, name: &str) -> Result<Vec<u8>, LinkError> {
+    importing_as(&format!("{interface:?}"), name)
+}
+
+fn importing_as(interface: &str, name: &str) -> Result<Vec<u8>, LinkError> {
     command(&format!(
-        r#"(import "{interface}" (instance $host (export "{name}" (func (result u64)))))
+        r#"(import {interface} (instance $host (export "{name}" (func (result u64)))))
         (core func $function (canon lower (func $host "{name}")))
         (core module $user (import "" "" (func (result i64))))
         (core instance (instantiate $user (with "" (instance (export "" (func $function))))))"#
@@ -49,14 +54,14 @@ fn importing(interface: &str, name: &str) -> Result<Vec<u8>, LinkError> {
 /// Proofs name these digests, so there is no way to bless them.
 #[test]
 fn the_output_of_each_version_is_pinned() {
-    for (vectors, pinned) in [(&VECTORS[..], "link-v1.txt"), (&VECTORS_2, "link-v2.txt")] {
+    for (vectors, version) in [&VECTORS[..], &VECTORS_2, &VECTORS_3].into_iter().zip(1..) {
         let mut digests = String::new();
         for name in vectors {
             let module = link(&wat::parse_file(vector(name)).unwrap()).unwrap();
             validate(&module);
             writeln!(digests, "{}  {name}", blake3::hash(&module)).unwrap();
         }
-        let pinned = std::fs::read_to_string(vector(pinned)).unwrap();
+        let pinned = std::fs::read_to_string(vector(&format!("link-v{version}.txt"))).unwrap();
         assert!(digests == pinned, "a change of linker or adapter needs a new version:\n{digests}");
     }
 }
@@ -72,13 +77,21 @@ fn a_wrapped_command_gets_its_import_names_back() {
 }
 
 #[test]
-fn each_patch_version_of_wasi_0_2_links() {
+fn each_patch_version_of_wasi_links() {
     let of = |version| importing(&format!("wasi:clocks/monotonic-clock@{version}"), "now");
     assert_eq!(of("0.2.0").unwrap(), of("0.2.123").unwrap());
-    for version in ["0.2.0-rc-2023-11-10", "0.20.0", "1.0.0"] {
+    assert_eq!(of("0.3.0").unwrap(), of("0.3.123").unwrap());
+    for version in ["0.2.0-rc-2023-11-10", "0.3.0-rc-2026-03-15", "0.20.0", "1.0.0"] {
         let missing = ComponentSummary::of(&of(version).unwrap()).missing_imports;
         assert_eq!(missing, [format!("wasi:clocks/monotonic-clock@{version}#now")]);
     }
+}
+
+#[test]
+fn an_import_is_the_interface_that_it_implements() {
+    let clock = "wasi:clocks/monotonic-clock@0.3.0";
+    let named = importing_as(&format!(r#""clock" (implements "{clock}")"#), "now");
+    assert_eq!(named.unwrap(), importing(clock, "now").unwrap());
 }
 
 #[test]
@@ -91,14 +104,9 @@ fn a_refusal_names_what_the_node_lacks() {
     let memory = "(core module $memory (memory 1)) (core instance (instantiate $memory))";
     let utf16 = r#"(import "a:b/c" (instance $c (export "f" (func))))
         (core func (canon lower (func $c "f") string-encoding=utf16))"#;
-    let asynchronous = r#"(import "wasi:cli/stdout@0.3.0" (instance (export "f" (func async))))"#;
     for (refused, expected) in [
-        (importing("wasi:cli/exit@0.2.0", "exit"), "another type than WASI 0.2"),
+        (importing("wasi:cli/exit@0.2.0", "exit"), "another type than WASI does"),
         (command(r#"(import "plugin" (core module))"#), "imports `plugin`"),
-        (command(asynchronous), "needs WASI 0.3 (`wasi:cli/stdout@0.3.0`)"),
-        (command("(type (func async))"), "is async, and so needs WASI 0.3"),
-        (command("(type (stream u8))"), "`--sync` in componentize-qjs"),
-        (command("(core func (canon waitable-set.new))"), "`--backend-qjs-disable-async` in jco"),
         (command(&memory.replace("1)", "65535)")), "an initial memory of 4 GiB"),
         (command(&memory.replace("1)", "i64 1)")), "memory64"),
         (command(&memory.replace("1)", "1 1 shared)")), "shared memory"),
@@ -109,6 +117,50 @@ fn a_refusal_names_what_the_node_lacks() {
     ] {
         let message = refused.map(drop).unwrap_err().to_string();
         assert!(message.contains(expected), "{expected}: {message}");
+    }
+}
+
+/// Links a command that calls a function of the type `ty` in another component.
+fn calling(ty: &str, options: &str, core_type: &str) -> Result<Vec<u8>, LinkError> {
+    command(&format!(
+        r#"(component $other
+            (core module $main (func (export "f") (result i32) unreachable))
+            (core instance $main (instantiate $main))
+            (func (export "f") {ty} (canon lift (core func $main "f"))))
+        (instance $other (instantiate $other))
+        (core module $memory (memory (export "memory") 1))
+        (core instance $memory (instantiate $memory))
+        (core func $f (canon lower (func $other "f")
+            (memory (core memory $memory "memory")) {options}))
+        (core module $user (import "" "" (func {core_type})))
+        (core instance (instantiate $user (with "" (instance (export "" (func $f))))))"#
+    ))
+}
+
+#[test]
+fn what_needs_more_than_one_stack_is_refused_with_a_remedy() {
+    calling("async (result u32)", "", "(result i32)").unwrap();
+    let builtin = |text| command(&format!("(type $t (stream)) (core func (canon {text}))"));
+    let stackful = r#"(core module $m (func (export "f"))) (core instance $m (instantiate $m))
+        (func async (canon lift (core func $m "f") async))"#;
+    let forward = b"\0asm\x0d\0\x01\0\x08\x03\x01\x2e\0";
+    for (refused, name, remedy) in [
+        (
+            calling("async (result u32)", "async", "(param i32) (result i32)"),
+            "an async function of another component",
+            "remove `async`",
+        ),
+        (calling("(result (stream u8))", "", "(result i32)"), "passes a stream", "pass a list"),
+        (builtin("thread.index"), "cooperative threads", "without threads"),
+        (builtin("thread.yield cancellable"), "`cancellable`", "`wasip3`"),
+        (builtin("stream.read $t"), "a synchronous read", "componentize-py"),
+        (builtin("subtask.cancel async"), "an async cancellation", "jco"),
+        (builtin("error-context.drop"), "`error-context`", "experimental"),
+        (command(stackful), "without a callback", "experimental"),
+        (link(forward), "`stream.forward`", "experimental"),
+    ] {
+        let message = refused.map(drop).unwrap_err().to_string();
+        assert!(message.contains(name) && message.contains(remedy), "{name}: {message}");
     }
 }
 
@@ -145,9 +197,9 @@ fn instances_nesting_and_repeated_bytes_are_limited() {
 /// `fuzz/fuzz_targets/link.rs` does the same with libFuzzer.
 #[test]
 fn a_damaged_component_is_refused_or_links_to_a_valid_module() {
-    for name in [VECTORS[2], VECTORS_2[1]] {
+    for name in [VECTORS[2], VECTORS_2[1], VECTORS_3[0]] {
         let component = wat::parse_file(vector(name)).unwrap();
-        // The second one is lowered, which takes longer.
+        // The later ones have larger adapters, which take longer.
         let (mut linked, step) = (0, if name == VECTORS[2] { 1 } else { 23 });
         for at in (0..component.len()).step_by(step) {
             let mut damaged = component.clone();

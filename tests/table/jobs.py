@@ -109,7 +109,7 @@ def prepare(node: Node) -> None:
     Path("echo.wasm").write_bytes(guest("echo", ""))
     Path("handler.wasm").write_bytes(guest("echo", "HTTP/1.1 200 \r\n\r\n"))
     Path("upper.js").write_text("print(std.in.readAsString().toUpperCase())")
-    shutil.copy(ROOT / "tests/agents/add.wat", "adder.wat")
+    shutil.copy(ROOT / "tests/table/adder.wat", ".")
     shutil.copy(ROOT / "examples/digits/digits.onnx", ".")
     scripted.write(Path("chat.gguf"), ["It ", "is"], "{{ messages[0].content }}")
 

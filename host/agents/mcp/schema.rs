@@ -95,6 +95,7 @@ fn of_parameters(kind: &str, types: Vec<Option<WitType>>) -> Option<Value> {
         types.into_iter().map(|it| it.map_or_else(nothing, |it| it.schema)).collect();
     Some(match (kind, schemas.as_slice()) {
         ("list", [item]) => json!({ "type": "array", "items": item }),
+        ("map", [_, value]) => json!({ "type": "object", "additionalProperties": value }),
         ("option", [some]) if is_nested => json!({ "anyOf": [tagged("some", some), nothing()] }),
         ("option", [some]) => json!({ "anyOf": [some, nothing()] }),
         ("result", [ok, err]) => json!({ "anyOf": [tagged("ok", ok), tagged("err", err)] }),
@@ -175,6 +176,7 @@ mod tests {
         let result = &schema["anyOf"][1]["properties"]["circle"]["anyOf"];
         assert_eq!(result[0]["properties"]["ok"], json!({ "type": "null" }));
         assert_eq!(result[1]["properties"]["err"]["enum"], json!(["a", "b"]));
+        assert_eq!(schema_of("map<string, s8>").unwrap()["additionalProperties"], item);
         let schema = schema_of("option<option<bool>>").unwrap();
         assert_eq!(schema["anyOf"][0]["required"], json!(["some"]));
     }

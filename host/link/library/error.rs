@@ -50,7 +50,9 @@ impl LibraryError {
                 Self::Invalid { side, message: quoted(&message) }
             }
             LinkStop::Refused(error) => Self::Unsupported { side, error },
-            LinkStop::Needs(_) => unreachable!("each memory stays a memory of its own"),
+            LinkStop::NeedsVersion2 | LinkStop::NeedsMemories => {
+                unreachable!("each memory stays a memory of its own")
+            }
         }
     }
 }

@@ -9,7 +9,7 @@ use wasmparser::{Export, ExternalKind, Import, MemoryType, TypeRef};
 use super::error::LibraryError;
 use super::side::{ItemType, LinkSide};
 use super::version::LinkerVersion;
-use crate::error::{Linkage, quoted};
+use crate::error::quoted;
 use crate::instance::{InstanceIndices, UNBOUND};
 use crate::memory::MemoryLayout;
 use crate::output::LinkedModule;
@@ -61,7 +61,7 @@ impl<'a, 'b> LibraryLinker<'a, 'b> {
             library,
             driver,
             output: LinkedModule::default(),
-            memories: MemoryLayout::new(Linkage::Memories),
+            memories: MemoryLayout::new(true),
             of_host: HashMap::new(),
             missing: Vec::new(),
         };

@@ -1,5 +1,5 @@
-//! WASI 0.2 components: linked modules on each engine, and the checks of the adapter.
-//! `tests/components/check.py` has programs of real toolchains.
+//! Components: linked modules on each engine, and the checks of the adapter.
+//! `tests/components/` has programs of real toolchains.
 
 use std::process::Command;
 
@@ -8,12 +8,12 @@ use compute_sandbox::{Outcome, WorldSettings, to_binary};
 use super::run;
 use crate::support::{Ran, Workplace, require, root};
 
-fn vector(name: &str) -> Vec<u8> {
+pub fn vector(name: &str) -> Vec<u8> {
     std::fs::read(root().join("tests/vectors").join(name)).unwrap()
 }
 
 /// Runs a module on each of the slices. Returns outcome, output and log of each.
-fn results(module: &[u8], slices: &[&[u8]]) -> Vec<(String, String, String)> {
+pub fn results(module: &[u8], slices: &[&[u8]]) -> Vec<(String, String, String)> {
     let here = Workplace::new();
     here.file("module", module);
     assert_eq!(here.run("compute module add module --name guest").code, 0);
@@ -48,18 +48,21 @@ fn a_buyer_verifies_with_the_component_alone() {
     buyer.file("proof", std::fs::read(seller.path("slice.proof")).unwrap());
     buyer.run("compute verify proof slice --module words.wasm --arg words").is(0, "agree\n", "");
     if require("nodejs") {
-        for entry in std::fs::read_dir(root().join("javascript")).unwrap().map(Result::unwrap) {
-            if let Ok(bytes) = std::fs::read(entry.path()) {
-                buyer.file(entry.file_name(), bytes);
-            }
-        }
-        buyer.file("verify.wasm", include_bytes!("../../../javascript/dist/verify.wasm"));
-        let mut browser = Command::new("node");
-        browser.args(["cli.js", "proof", "words.wasm", "slice", "--arg", "words"]);
-        browser.current_dir(buyer.path(""));
-        let verdict = Ran::of(browser);
-        assert!(verdict.stdout.starts_with("agree: "), "{verdict:?}");
+        assert_browser_agrees(&buyer, "proof words.wasm slice --arg words");
     }
+}
+
+pub fn assert_browser_agrees(here: &Workplace, arguments: &str) {
+    for entry in std::fs::read_dir(root().join("javascript")).unwrap().map(Result::unwrap) {
+        if let Ok(bytes) = std::fs::read(entry.path()) {
+            here.file(entry.file_name(), bytes);
+        }
+    }
+    here.file("verify.wasm", include_bytes!("../../../javascript/dist/verify.wasm"));
+    let mut browser = Command::new("node");
+    browser.arg("cli.js").args(arguments.split(' ')).current_dir(here.path(""));
+    let verdict = Ran::of(browser);
+    assert!(verdict.stdout.starts_with("agree: "), "{verdict:?}");
 }
 
 /// Statements that break a rule, and a part of the result of each.
@@ -138,14 +141,19 @@ const CALLER: &str = r#"(component
 
 #[test]
 fn a_component_that_breaks_the_canonical_abi_traps() {
-    let case = |(length, (statement, _))| {
+    assert_each_traps(|body| CALLER.replace("BODY", body), &MISUSES);
+}
+
+/// Runs each statement in one component, which chooses it by the `$length` of its slice.
+pub fn assert_each_traps(component: impl Fn(&str) -> String, misuses: &[(&str, &str)]) {
+    let case = |(length, (statement, _)): (usize, &(&str, &str))| {
         format!("(if (i32.eq (local.get $length) (i32.const {length})) (then {statement}))")
     };
-    let body: String = (1..).zip(MISUSES).map(case).collect();
-    let slices: Vec<&[u8]> = (1..=MISUSES.len() + 1).map(|length| &[0; 99][..length]).collect();
-    let mut results = results(CALLER.replace("BODY", &body).as_bytes(), &slices);
+    let body: String = (1..).zip(misuses).map(case).collect();
+    let slices: Vec<&[u8]> = (1..=misuses.len() + 1).map(|length| &[0; 99][..length]).collect();
+    let mut results = results(component(&body).as_bytes(), &slices);
     assert_eq!(results.pop().unwrap().0, "done");
-    for ((statement, expected), (outcome, _, log)) in MISUSES.iter().zip(results) {
+    for ((statement, expected), (outcome, _, log)) in misuses.iter().zip(results) {
         assert!(outcome.starts_with("trap") && log.contains(expected), "{statement}: {log}");
     }
 }

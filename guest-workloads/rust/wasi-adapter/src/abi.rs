@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 use core::marker::PhantomData;
 use core::{ptr, slice};
 
-use crate::linker;
 use crate::log::trap;
+use crate::{linker, task};
 
 const PAGE_BYTES: u64 = 65_536;
 
@@ -57,15 +57,22 @@ pub struct Out<T>(u32, PhantomData<T>);
 
 impl<T: Lower> Out<T> {
     pub fn set(self, value: T) {
-        value.store(Place(pointer(self.0, T::SIZE.into(), T::ALIGN)));
+        let Layout { size, align } = T::layout();
+        value.store(Place(pointer(self.0, size.into(), align)));
     }
 }
 
-/// Checked space for one value in the guest's memory.
+/// Checked space for one value.
 #[derive(Clone, Copy)]
 pub struct Place(*mut u8);
 
 impl Place {
+    /// Stores a value without lists in the adapter's memory.
+    pub fn store_in<T: Lower>(words: &mut [u64], value: T) {
+        assert!(T::layout().size as usize <= size_of_val(words));
+        value.store(Self(words.as_mut_ptr().cast()));
+    }
+
     /// Stores a field of the value.
     pub fn field(self, offset: u32, value: impl Lower) {
         value.store(Self(self.0.wrapping_add(offset as usize)));
@@ -73,24 +80,44 @@ impl Place {
 
     /// Stores a new `list<u8>`, which the caller must fill.
     pub fn new_bytes(self, len: u64) -> *mut u8 {
-        self.new_list(len, 1, 1).0
+        self.new_list(len, u8::layout()).0
     }
 
     /// Stores a new list, and returns the space for its items.
-    fn new_list(self, len: u64, item_bytes: u32, align: u32) -> Self {
-        let bytes = u32::try_from(len.saturating_mul(item_bytes.into()));
+    fn new_list(self, len: u64, Layout { size, align }: Layout) -> Self {
+        let bytes = u32::try_from(len.saturating_mul(size.into()));
         let bytes = bytes.unwrap_or_else(|_| trap("the guest asked for a list of 4 GiB or more"));
-        let address = linker::allocate(align, bytes);
+        let address = task::aside(|| linker::allocate(align, bytes));
         let items = Self(pointer(address, bytes.into(), align));
         (address, len as u32).store(self);
         items
     }
 }
 
-/// A value that a function can return to the guest.
+#[derive(Clone, Copy)]
+pub struct Layout {
+    pub size: u32,
+    pub align: u32,
+}
+
+impl Layout {
+    /// The layout of a list or a string.
+    pub const LIST: Self = Self { size: 8, align: 4 };
+
+    /// Returns the first multiple of the alignment that is not below `offset`.
+    const fn aligned(self, offset: u32) -> u32 {
+        (offset + self.align - 1) & self.align.wrapping_neg()
+    }
+
+    /// Returns the layout of a value whose last field ends at `end`.
+    const fn padded(end: u32, align: u32) -> Self {
+        Self { size: Self { size: end, align }.aligned(end), align }
+    }
+}
+
+/// A value that a function can return to the guest. Its layout may depend on the version of WASI.
 pub trait Lower {
-    const ALIGN: u32;
-    const SIZE: u32;
+    fn layout() -> Layout;
 
     fn store(self, place: Place);
 }
@@ -98,8 +125,10 @@ pub trait Lower {
 macro_rules! lower_scalars {
     ($($type:ty),*) => {$(
         impl Lower for $type {
-            const ALIGN: u32 = align_of::<Self>() as u32;
-            const SIZE: u32 = size_of::<Self>() as u32;
+            #[inline(always)]
+            fn layout() -> Layout {
+                Layout { size: size_of::<Self>() as u32, align: align_of::<Self>() as u32 }
+            }
 
             fn store(self, place: Place) {
                 // SAFETY: a place has the size and the alignment of its value.
@@ -115,8 +144,10 @@ lower_scalars!((), bool, u8, u32, u64);
 macro_rules! lower_as {
     ($type:ty => $layout:ty, |$value:ident| $convert:expr $(, where $($generics:tt)*)?) => {
         impl$(<$($generics)*>)? $crate::abi::Lower for $type {
-            const ALIGN: u32 = <$layout as $crate::abi::Lower>::ALIGN;
-            const SIZE: u32 = <$layout as $crate::abi::Lower>::SIZE;
+            #[inline(always)]
+            fn layout() -> $crate::abi::Layout {
+                <$layout as $crate::abi::Lower>::layout()
+            }
 
             fn store(self, place: $crate::abi::Place) {
                 let $value = self;
@@ -128,29 +159,32 @@ macro_rules! lower_as {
 }
 pub(crate) use lower_as;
 
-const fn max(a: u32, b: u32) -> u32 {
-    if a > b { a } else { b }
-}
-
 impl<A: Lower, B: Lower> Lower for (A, B) {
-    const ALIGN: u32 = max(A::ALIGN, B::ALIGN);
-    const SIZE: u32 = (A::SIZE.next_multiple_of(B::ALIGN) + B::SIZE).next_multiple_of(Self::ALIGN);
+    #[inline(always)]
+    fn layout() -> Layout {
+        let (first, second) = (A::layout(), B::layout());
+        Layout::padded(second.aligned(first.size) + second.size, first.align.max(second.align))
+    }
 
     fn store(self, place: Place) {
         place.field(0, self.0);
-        place.field(A::SIZE.next_multiple_of(B::ALIGN), self.1);
+        place.field(B::layout().aligned(A::layout().size), self.1);
     }
 }
 
 impl<T: Lower, E: Lower> Lower for Result<T, E> {
-    const ALIGN: u32 = max(T::ALIGN, E::ALIGN);
-    const SIZE: u32 = (Self::ALIGN + max(T::SIZE, E::SIZE)).next_multiple_of(Self::ALIGN);
+    #[inline(always)]
+    fn layout() -> Layout {
+        let (ok, error) = (T::layout(), E::layout());
+        let align = ok.align.max(error.align);
+        Layout::padded(align + ok.size.max(error.size), align)
+    }
 
     fn store(self, place: Place) {
         place.field(0, self.is_err());
         match self {
-            Ok(value) => place.field(Self::ALIGN, value),
-            Err(error) => place.field(Self::ALIGN, error),
+            Ok(value) => place.field(Self::layout().align, value),
+            Err(error) => place.field(Self::layout().align, error),
         }
     }
 }
@@ -159,20 +193,23 @@ impl<T: Lower, E: Lower> Lower for Result<T, E> {
 lower_as!(Option<T> => Result<(), T>, |option| option.map_or(Ok(()), Err), where T: Lower);
 
 impl<T: Lower> Lower for Vec<T> {
-    const ALIGN: u32 = 4;
-    const SIZE: u32 = 8;
+    fn layout() -> Layout {
+        Layout::LIST
+    }
 
     fn store(self, place: Place) {
-        let items = place.new_list(self.len() as u64, T::SIZE, T::ALIGN);
+        let layout = T::layout();
+        let items = place.new_list(self.len() as u64, layout);
         for (index, item) in (0..).zip(self) {
-            items.field(index * T::SIZE, item);
+            items.field(index * layout.size, item);
         }
     }
 }
 
 impl Lower for &[u8] {
-    const ALIGN: u32 = 4;
-    const SIZE: u32 = 8;
+    fn layout() -> Layout {
+        Layout::LIST
+    }
 
     fn store(self, place: Place) {
         // SAFETY: the new list has this length, and the bytes are in the adapter's memory.
@@ -186,3 +223,21 @@ pub struct Bytes(pub Vec<u8>);
 lower_as!(Bytes => &[u8], |bytes| &bytes.0);
 lower_as!(&str => &[u8], |text| text.as_bytes());
 lower_as!(String => &[u8], |text| text.as_bytes());
+
+/// A case without a payload. Its type is an enum in WASI 0.2. In 0.3, it is a variant that ends with
+/// `other(option<string>)`.
+pub struct OpenCase(pub u8);
+
+impl Lower for OpenCase {
+    #[inline(always)]
+    fn layout() -> Layout {
+        if linker::is_0_3() { <(u8, Option<String>)>::layout() } else { u8::layout() }
+    }
+
+    fn store(self, place: Place) {
+        match linker::is_0_3() {
+            true => (self.0, None::<u32>).store(place),
+            false => self.0.store(place),
+        }
+    }
+}

@@ -1,17 +1,18 @@
 //! Calls of a component's functions, as the canonical ABI defines them.
 
-use core::cell::Cell;
-
-use crate::linker::{FLAT_MAX, FLAT_VALUES, call_with};
+use crate::linker::{FLAT_MAX, FLAT_VALUES, call_with, flat_values};
 use crate::table::{Function, Guest, Type};
+use crate::task;
 use crate::value::{Location, Scratch, copy, from_flat, to_flat};
 
 /// Most flat results of a function.
 const RESULTS_MAX: usize = 1;
+/// Most flat parameters of an async call.
+const ASYNC_FLAT_MAX: usize = 4;
 
-/// Calls a function whose arguments `store` writes, and lets `load` read its result.
-pub fn call(function: &'static Function, store: impl FnOnce(Location), load: impl FnOnce(Location)) {
-    let Function { guest, parameters, result, .. } = function;
+/// Calls the core function of `function`, whose arguments `store` writes. Returns its flat result.
+pub fn enter(function: &'static Function, store: impl FnOnce(Location)) -> u64 {
+    let Function { guest, parameters, .. } = function;
     let (scratch, mut flat) = (Scratch::new(), [0; FLAT_MAX]);
     if parameters.flat as usize <= FLAT_MAX {
         store(scratch.of(guest));
@@ -21,15 +22,20 @@ pub fn call(function: &'static Function, store: impl FnOnce(Location), load: imp
         store(arguments);
         flat[0] = arguments.address().into();
     }
-    let returned = [call_with(function.core, &flat)];
-    load(passed(result, &returned, RESULTS_MAX, scratch.of(guest)));
+    call_with(function.core, &flat[..FLAT_MAX.min(parameters.flat as usize)])
+}
+
+/// Calls a function without a callback, and lets `load` read its result.
+pub fn call(function: &'static Function, store: impl FnOnce(Location), load: impl FnOnce(Location)) {
+    let (returned, scratch) = ([enter(function, store)], Scratch::new());
+    load(passed(function.result, &returned, RESULTS_MAX, scratch.of(&function.guest)));
     if function.post_return != 0 {
         call_with(function.post_return, &returned);
     }
 }
 
 /// Returns a value that was passed as at most `flat_max` flat values, or else as a pointer.
-fn passed(ty: &Type, flat: &[u64], flat_max: usize, scratch: Location) -> Location {
+pub fn passed(ty: &Type, flat: &[u64], flat_max: usize, scratch: Location) -> Location {
     if ty.flat as usize > flat_max {
         return Location::of(scratch.guest, flat[0] as u32, ty.size, ty.align, 1);
     }
@@ -37,18 +43,23 @@ fn passed(ty: &Type, flat: &[u64], flat_max: usize, scratch: Location) -> Locati
     scratch
 }
 
-/// A function of one component that another one imports.
+/// Returns the address for a result, which follows the parameters.
+fn result_address(parameters: &Type, flat: &[u64], flat_max: usize) -> u32 {
+    flat[if parameters.flat as usize <= flat_max { parameters.flat as usize } else { 1 }] as u32
+}
+
+/// A function that a component imports.
 #[repr(C)]
 struct Import {
     caller: Guest,
     function: &'static Function,
 }
 
-/// Calls an import with the flat values, and leaves its result in their place.
+/// Calls a function of another component with the flat values, and leaves its result in their place.
 #[unsafe(export_name = "call_import")]
 extern "C" fn call_import(Import { caller, function }: &'static Import) {
     let Function { parameters, result, .. } = function;
-    let (flat, scratch) = (FLAT_VALUES.0.each_ref().map(Cell::get), Scratch::new());
+    let (flat, scratch) = (flat_values(), Scratch::new());
     let arguments = passed(parameters, &flat, FLAT_MAX, scratch.of(caller));
     let mut returned = [0];
     let load = |from| {
@@ -56,9 +67,24 @@ extern "C" fn call_import(Import { caller, function }: &'static Import) {
             copy(result, from, scratch.of(caller));
             return to_flat(result, scratch.of(caller), &mut returned);
         }
-        let last = if parameters.flat as usize <= FLAT_MAX { parameters.flat as usize } else { 1 };
-        copy(result, from, Location::of(caller, flat[last] as u32, result.size, result.align, 1));
+        let address = result_address(parameters, &flat, FLAT_MAX);
+        copy(result, from, Location::of(caller, address, result.size, result.align, 1));
     };
-    call(function, |to| copy(parameters, arguments, to), load);
+    task::aside(|| call(function, |to| copy(parameters, arguments, to), load));
     FLAT_VALUES.0[0].set(returned[0]);
+}
+
+/// Calls a function of the adapter with the flat values of an async call. It completes at once.
+#[unsafe(export_name = "call_async")]
+extern "C" fn call_async(Import { caller, function }: &'static Import) {
+    let Function { parameters, result, core, .. } = function;
+    let (flat, scratch, mut arguments) = (flat_values(), Scratch::new(), [0; FLAT_MAX + 1]);
+    to_flat(parameters, passed(parameters, &flat, ASYNC_FLAT_MAX, scratch.of(caller)), &mut arguments);
+    let address = result_address(parameters, &flat, ASYNC_FLAT_MAX);
+    arguments[parameters.flat as usize] = address.into();
+    let returned = [call_with(*core, &arguments)];
+    if result.flat as usize == RESULTS_MAX {
+        from_flat(result, &returned, Location::of(caller, address, result.size, result.align, 1));
+    }
+    FLAT_VALUES.0[0].set(task::RETURNED.into());
 }

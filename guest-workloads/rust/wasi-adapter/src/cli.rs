@@ -1,6 +1,7 @@
 //! `wasi:cli`. Only a command has the slice and the output as its standard streams. For any other
 //! component, standard input is empty, and standard output goes to the log.
 
+use alloc::boxed::Box;
 use alloc::rc::Rc;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -10,7 +11,9 @@ use crate::handles::Handle;
 use crate::linker::{self, is_command};
 use crate::log::fail;
 use crate::preview1::{self as p1, Errno, STDERR, STDIN, STDOUT, proc_exit};
-use crate::streams::{InputStream, OutputStream, Source};
+use crate::streams::{InputStream, OutputStream, Sink, Source};
+use crate::table::Function;
+use crate::task::{self, ExitCode, Future, Stream};
 
 /// Exit code of a run whose arguments or slice the guest cannot receive.
 pub const BAD_INPUT: u32 = 2;
@@ -19,6 +22,11 @@ pub const BAD_INPUT: u32 = 2;
 #[unsafe(export_name = "command")]
 extern "C" fn command() {
     exit(linker::run());
+}
+
+#[unsafe(export_name = "command@0.3")]
+extern "C" fn async_command(run: &'static Function) {
+    task::run(run, drop, |_, status| Box::new(ExitCode(abi::case(status.load(1) as u32, 2))));
 }
 
 struct Empty;
@@ -72,24 +80,69 @@ extern "C" fn initial_cwd(out: Out<Option<&'static str>>) {
     out.set(Some("/"));
 }
 
+/// As in wasmtime. A C library then begins in `/`.
+#[unsafe(export_name = "wasi:cli/environment@0.3#get-initial-cwd")]
+extern "C" fn no_initial_cwd(out: Out<Option<&'static str>>) {
+    out.set(None);
+}
+
 #[unsafe(export_name = "wasi:cli/exit#exit")]
 extern "C" fn exit(status: u32) {
-    proc_exit(abi::case(status, 2));
+    exit_with_code(abi::case(status, 2));
 }
 
 #[unsafe(export_name = "wasi:cli/exit#exit-with-code")]
 extern "C" fn exit_with_code(code: u32) {
-    proc_exit(code & 0xff);
+    match code & 0xff {
+        // Only a command can succeed without a result.
+        0 if !is_command() => task::exit(),
+        code => proc_exit(code),
+    }
+}
+
+fn input() -> Rc<dyn Source> {
+    if is_command() { Rc::new(STDIN) } else { Rc::new(Empty) }
+}
+
+fn output() -> Rc<dyn Sink> {
+    Rc::new(if is_command() { STDOUT } else { STDERR })
+}
+
+/// Returns the case `io` of `error-code`.
+const fn error_code(_: Errno) -> u8 {
+    0
+}
+
+fn drain(stream: u32, sink: Rc<dyn Sink>) -> u32 {
+    let (ending, future) = Future::of_ending(error_code);
+    Stream::take(stream).drain(sink, ending);
+    future.into_handle()
+}
+
+#[unsafe(export_name = "wasi:cli/stdin@0.3#read-via-stream")]
+extern "C" fn read_stdin(out: Out<(Stream, Future)>) {
+    let (ending, future) = Future::of_ending(error_code);
+    out.set((Stream::of_bytes(input(), ending), future));
+}
+
+#[unsafe(export_name = "wasi:cli/stdout@0.3#write-via-stream")]
+extern "C" fn write_stdout(stream: u32) -> u32 {
+    drain(stream, output())
+}
+
+#[unsafe(export_name = "wasi:cli/stderr@0.3#write-via-stream")]
+extern "C" fn write_stderr(stream: u32) -> u32 {
+    drain(stream, Rc::new(STDERR))
 }
 
 #[unsafe(export_name = "wasi:cli/stdin#get-stdin")]
 extern "C" fn stdin() -> Handle<InputStream> {
-    Handle::new(InputStream(if is_command() { Rc::new(STDIN) } else { Rc::new(Empty) }))
+    Handle::new(InputStream(input()))
 }
 
 #[unsafe(export_name = "wasi:cli/stdout#get-stdout")]
 extern "C" fn stdout() -> Handle<OutputStream> {
-    Handle::new(OutputStream(Rc::new(if is_command() { STDOUT } else { STDERR })))
+    Handle::new(OutputStream(output()))
 }
 
 #[unsafe(export_name = "wasi:cli/stderr#get-stderr")]

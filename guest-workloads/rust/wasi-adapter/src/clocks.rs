@@ -6,6 +6,7 @@ use crate::abi::{self, Out};
 use crate::handles::Handle;
 use crate::log::trap;
 use crate::preview1::{clock_res_get, clock_time_get, poll_oneoff};
+use crate::task::{self, start_timer};
 
 const WALL: u32 = 0;
 const MONOTONIC: u32 = 1;
@@ -40,9 +41,10 @@ fn resolution(clock: u32) -> u64 {
     ns
 }
 
-fn sleep_until(ns: u64) {
+pub fn sleep_until(ns: u64) {
     const ABSOLUTE: u64 = 1;
     if ns > 0 {
+        task::exit_if_complete();
         let subscription = [0, 0, MONOTONIC.into(), ns, 0, ABSOLUTE];
         // SAFETY: there is space for one event.
         unsafe { poll_oneoff(&subscription, &mut [0; 4], 1, &mut 0) };
@@ -80,7 +82,7 @@ extern "C" fn wall_resolution(out: Out<Datetime>) {
 }
 
 #[unsafe(export_name = "wasi:clocks/monotonic-clock#now")]
-extern "C" fn monotonic_now() -> u64 {
+pub extern "C" fn monotonic_now() -> u64 {
     now(MONOTONIC)
 }
 
@@ -97,4 +99,30 @@ extern "C" fn subscribe_instant(ns: u64) -> Handle<Pollable> {
 #[unsafe(export_name = "wasi:clocks/monotonic-clock#subscribe-duration")]
 extern "C" fn subscribe_duration(ns: u64) -> Handle<Pollable> {
     Handle::new(Pollable(now(MONOTONIC).saturating_add(ns)))
+}
+
+#[unsafe(export_name = "wasi:clocks/system-clock@0.3#get-resolution")]
+extern "C" fn system_resolution() -> u64 {
+    resolution(WALL)
+}
+
+#[unsafe(export_name = "wasi:clocks/monotonic-clock@0.3#wait-until")]
+extern "C" fn wait_until(ns: u64) {
+    sleep_until(ns);
+}
+
+#[unsafe(export_name = "wasi:clocks/monotonic-clock@0.3#wait-for")]
+extern "C" fn wait_for(ns: u64) {
+    sleep_until(now(MONOTONIC).saturating_add(ns));
+}
+
+#[unsafe(export_name = "wasi:clocks/monotonic-clock@0.3#[async-lower]wait-until")]
+extern "C" fn begin_wait_until(ns: u64) -> u32 {
+    start_timer(ns, now(MONOTONIC))
+}
+
+#[unsafe(export_name = "wasi:clocks/monotonic-clock@0.3#[async-lower]wait-for")]
+extern "C" fn begin_wait_for(ns: u64) -> u32 {
+    let now = now(MONOTONIC);
+    start_timer(now.saturating_add(ns), now)
 }

@@ -4,6 +4,8 @@
 mod convert;
 // Methods of a descriptor that take a path.
 mod paths;
+// The streams of WASI 0.3.
+mod transfers;
 
 use alloc::rc::Rc;
 use alloc::string::String;
@@ -39,6 +41,10 @@ impl Descriptor {
     /// Returns a descriptor that was opened with `flag`.
     fn with(self: Rc<Self>, flag: u8) -> Result<Rc<Self>, Errno> {
         if self.flags & flag == 0 { Err(Errno::BAD_DESCRIPTOR) } else { Ok(self) }
+    }
+
+    fn is_directory(&self) -> bool {
+        self.fd.kind() == DIRECTORY
     }
 
     fn at(self: Rc<Self>, position: u64) -> Cursor {
@@ -151,12 +157,14 @@ extern "C" fn flags(file: Handle<Descriptor>, out: FsOut<u8>) {
 
 #[unsafe(export_name = "wasi:filesystem/types#[method]descriptor.get-type")]
 extern "C" fn file_type(file: Handle<Descriptor>, out: FsOut<FileType>) {
-    out.set(file.get().fd.status().map(|status| FileType(status.kind)));
+    out.set(Ok(FileType(file.get().fd.kind())));
 }
 
 #[unsafe(export_name = "wasi:filesystem/types#[method]descriptor.set-size")]
 extern "C" fn set_size(file: Handle<Descriptor>, bytes: u64, out: FsOut<()>) {
-    out.set(p1::fd_filestat_set_size(file.get().fd.0, bytes).check());
+    let file = file.get();
+    let errno = if file.is_directory() { Errno::BAD_DESCRIPTOR } else { p1::fd_filestat_set_size(file.fd.0, bytes) };
+    out.set(errno.check());
 }
 
 #[unsafe(export_name = "wasi:filesystem/types#[method]descriptor.set-times")]
@@ -195,10 +203,7 @@ extern "C" fn is_same_object(one: Handle<Descriptor>, other: Handle<Descriptor>)
 #[unsafe(export_name = "wasi:filesystem/types#[method]descriptor.read-directory")]
 extern "C" fn read_directory(directory: Handle<Descriptor>, out: FsOut<Handle<Cursor>>) {
     let directory = directory.get();
-    out.set(directory.fd.status().and_then(|status| match status.kind {
-        DIRECTORY => Ok(Handle::new(directory.at(0))),
-        _ => Err(Errno::NOT_DIRECTORY),
-    }));
+    out.set(directory.is_directory().then(|| Handle::new(directory.at(0))).ok_or(Errno::NOT_DIRECTORY));
 }
 
 #[unsafe(export_name = "wasi:filesystem/types#[method]directory-entry-stream.read-directory-entry")]

@@ -14,6 +14,7 @@ use core::mem;
 use crate::abi::lower_as;
 use crate::heap::Global;
 use crate::log::trap;
+use crate::task;
 
 /// Most resources that a guest holds at once; eight for each of the world's descriptors.
 const HANDLES_MAX: usize = 8_192;
@@ -47,7 +48,11 @@ lower_as!(Handle<T> => u32, |handle| handle.0, where T: Any);
 
 impl<T: Any> Handle<T> {
     pub fn new(resource: T) -> Self {
-        Self(insert(Rc::new(resource)), PhantomData)
+        Self::of(insert(Rc::new(resource)))
+    }
+
+    pub const fn of(number: u32) -> Self {
+        Self(number, PhantomData)
     }
 
     /// Borrows the resource. Traps if the guest does not hold it, or if it has another type.
@@ -69,7 +74,7 @@ pub fn insert(resource: Rc<dyn Any>) -> u32 {
     let handle = *first_free;
     if handle == 0 {
         if slots.len() == HANDLES_MAX {
-            trap("the guest holds more than 8192 resources; drop those that it no longer uses");
+            trap("the guest holds more than 8192 resources, streams and timers; use fewer at a time");
         }
         slots.push(Slot::Used(resource));
         return slots.len() as u32;
@@ -92,10 +97,16 @@ fn remove(handle: u32) {
     slots[handle as usize - 1] = Slot::Free(mem::replace(first_free, handle));
 }
 
-/// `resource.drop` for any type.
-#[unsafe(export_name = "drop_resource")]
-extern "C" fn drop_resource(handle: u32) {
+/// `resource.drop` for a type that the calling component defines.
+#[unsafe(export_name = "drop_own_resource")]
+extern "C" fn drop_own_resource(handle: u32) {
     // A destructor may use the table, so it must run after the removal.
     let _resource = find(handle);
     remove(handle);
+}
+
+/// `resource.drop` for any other type.
+#[unsafe(export_name = "drop_resource")]
+extern "C" fn drop_resource(handle: u32) {
+    task::aside(|| drop_own_resource(handle));
 }

@@ -14,19 +14,19 @@ mod body;
 mod response;
 // Requests to other servers, which are denied.
 mod outgoing;
-
-use alloc::rc::Rc;
+// The options of such a request.
+mod options;
+// Messages of WASI 0.3, whose bodies are streams.
+mod streamed;
 
 use self::request::IncomingRequest;
 use self::response::ResponseOutparam;
 use crate::handles::Handle;
-use crate::linker;
+use crate::{linker, task};
 
-/// The entry point of a handler.
+/// The entry point of a handler for WASI 0.2.
 #[unsafe(export_name = "handler")]
 extern "C" fn handler() {
-    let request = Handle::new(IncomingRequest::from_slice());
-    let (method, sent) = (request.get().head.method.clone(), Rc::default());
-    linker::handle(request.0, Handle::new(ResponseOutparam(Rc::clone(&sent))).0);
-    response::check_complete(sent.take(), &method);
+    linker::handle(Handle::new(IncomingRequest::from_slice()).0, Handle::new(ResponseOutparam).0);
+    task::exit();
 }

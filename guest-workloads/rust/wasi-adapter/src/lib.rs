@@ -1,13 +1,14 @@
-//! WASI 0.2 on top of preview 1. `host/link` links this module into each component, where it runs
-//! as metered guest code without privileges.
+//! WASI 0.2 and 0.3 on top of preview 1. `host/link` links this module into each component, where it
+//! runs as metered guest code without privileges.
 //!
-//! Each export is named `INTERFACE#FUNCTION`, without a version, and has the flat signature that
-//! the canonical ABI gives the function. `[resource-drop]NAME` drops a resource.
+//! Each export has the flat signature that the canonical ABI gives a synchronous function. One that
+//! is named `INTERFACE#FUNCTION` serves both versions, unless there is an `INTERFACE@0.3#FUNCTION`.
 //!
-//! The adapter also moves values between components, and calls an exported function with JSON.
+//! The adapter also moves values between components, runs the component's one task, and calls an
+//! exported function with JSON.
 //!
 //! Proofs name the linked module, so a built adapter must never change. These are the sources of
-//! version 2: see `docs/design/formats.md`.
+//! version 3: see `docs/design/formats.md`.
 
 #![cfg(target_arch = "wasm32")]
 #![no_std]
@@ -50,6 +51,8 @@ mod resources;
 mod value;
 // Calls of a component's functions.
 mod call;
+// The task, its events, and its streams and futures.
+mod task;
 // Values as JSON.
 mod json;
 // The call of an exported function, with the arguments in the slice.

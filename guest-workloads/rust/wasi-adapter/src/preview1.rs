@@ -43,6 +43,7 @@ unsafe extern "C" {
     pub fn path_symlink(to: *const u8, to_len: usize, fd: u32, at: *const u8, len: usize) -> Errno;
 
     safe fn fd_close(fd: u32) -> Errno;
+    safe fn fd_fdstat_get(fd: u32, status: &mut [u64; 3]) -> Errno;
     safe fn fd_filestat_get(fd: u32, status: &mut Status) -> Errno;
     fn fd_read(fd: u32, buffers: &Buffer, count: u32, read: &mut usize) -> Errno;
     fn fd_pread(fd: u32, buffers: &Buffer, count: u32, offset: u64, read: &mut usize) -> Errno;
@@ -88,7 +89,10 @@ impl Errno {
     pub const BAD_DESCRIPTOR: Self = Self(8);
     pub const FILE_TOO_LARGE: Self = Self(22);
     pub const ILLEGAL_SEQUENCE: Self = Self(25);
+    pub const INVALID: Self = Self(28);
+    pub const IS_DIRECTORY: Self = Self(31);
     pub const NOT_DIRECTORY: Self = Self(54);
+    pub const NOT_SUPPORTED: Self = Self(58);
     pub const OVERFLOW: Self = Self(61);
 
     pub const fn check(self) -> Result<(), Self> {
@@ -133,6 +137,7 @@ impl Fd {
     /// Reads at `offset`, or else at the descriptor's position. No bytes mean the end.
     pub fn read(&self, offset: Option<u64>, len: u64) -> Result<Vec<u8>, Errno> {
         filled(len.min(READ_BYTES_MAX) as usize, |to, capacity, read| match offset {
+            Some(offset) if offset.cast_signed() < 0 => Errno::INVALID,
             Some(offset) => unsafe { fd_pread(self.0, &Buffer(to, capacity), 1, offset, read) },
             None => unsafe { fd_read(self.0, &Buffer(to, capacity), 1, read) },
         })
@@ -145,6 +150,13 @@ impl Fd {
             Some(offset) => unsafe { fd_pwrite(self.0, &buffer, 1, offset, &mut 0) }.check(),
             None => unsafe { fd_write(self.0, &buffer, 1, &mut 0) }.check(),
         }
+    }
+
+    /// Returns the `filetype`. Unlike [`Self::status`], this reads no time.
+    pub fn kind(&self) -> u8 {
+        let mut status = [0; 3];
+        fd_fdstat_get(self.0, &mut status);
+        status[0] as u8
     }
 
     pub fn status(&self) -> Result<Status, Errno> {

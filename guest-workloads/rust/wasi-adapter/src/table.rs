@@ -53,8 +53,11 @@ pub enum Kind {
     Option,
     Result,
     Flags,
+    /// Also a stream or a future.
     Own,
     Borrow,
+    /// A list whose item is a tuple of a key and a value.
+    Map,
 }
 
 /// A type of WIT.
@@ -84,7 +87,15 @@ impl Type {
 
     /// Returns the type of a list's items, or of an option's value.
     pub fn item(&self) -> &'static Type {
-        self.fields().next().expect("a list or an option").0
+        self.field(0).0
+    }
+
+    pub fn field(&self, index: usize) -> (&'static Type, u32) {
+        self.fields().nth(index).expect("the kind has so many")
+    }
+
+    pub const fn is_text(&self) -> bool {
+        matches!(self.kind, Kind::String | Kind::Char)
     }
 
     /// Returns the size of a variant's discriminant.
@@ -111,6 +122,8 @@ pub struct Function {
     pub parameters: &'static Type,
     /// A tuple of at most one field.
     pub result: &'static Type,
+    /// Continues an async function.
+    pub callback: u32,
 }
 
 /// A resource type that a component defines.
@@ -123,7 +136,8 @@ pub struct ResourceType {
 #[repr(C)]
 pub struct Export {
     pub name: Name,
-    pub function: &'static Function,
+    /// `None` if it takes or returns handles.
+    pub function: Option<&'static Function>,
 }
 
 /// Takes the place of each import that the node lacks.

@@ -7,8 +7,8 @@ use core::{ptr, slice};
 use crate::abi::{self, pointer_in};
 use crate::linker::{FLAT_MAX, call_with};
 use crate::log::trap;
-use crate::resources;
 use crate::table::{Guest, Kind, Member, Type};
+use crate::{resources, task};
 
 /// The place of a value, whose lists and strings are in the memory of `guest`.
 #[derive(Clone, Copy)]
@@ -43,7 +43,7 @@ impl Location {
     /// Lets the guest allocate `count` values.
     pub fn allocate(guest: &'static Guest, size: u32, align: u32, count: u32) -> Self {
         let bytes = size.checked_mul(count).unwrap_or_else(|| trap("a list has 4 GiB or more"));
-        let address = call_with(guest.realloc, &[0, 0, align.into(), bytes.into()]);
+        let address = task::aside(|| call_with(guest.realloc, &[0, 0, align.into(), bytes.into()]));
         Self::of(guest, address as u32, size, align, count)
     }
 
@@ -116,7 +116,7 @@ fn case_of(ty: &Type, discriminant: u64) -> &Member {
 pub fn from_flat(ty: &Type, flat: &[u64], to: Location) {
     match ty.kind {
         Kind::Bool => to.store(1, (flat[0] as u32 != 0).into()),
-        Kind::String | Kind::List => to.store(8, flat[1] << 32 | u64::from(flat[0] as u32)),
+        Kind::String | Kind::List | Kind::Map => to.store(8, flat[1] << 32 | u64::from(flat[0] as u32)),
         Kind::Record | Kind::Tuple => {
             ty.fields().fold(flat, |flat, (field, offset)| {
                 from_flat(field, flat, to.at(offset));
@@ -136,7 +136,7 @@ pub fn from_flat(ty: &Type, flat: &[u64], to: Location) {
 pub fn to_flat(ty: &Type, from: Location, flat: &mut [u64]) {
     match ty.kind {
         Kind::Signed if ty.size < 8 => flat[0] = (from.signed(ty.size) as u32).into(),
-        Kind::String | Kind::List => (flat[0], flat[1]) = (from.load(4), from.at(4).load(4)),
+        Kind::String | Kind::List | Kind::Map => (flat[0], flat[1]) = (from.load(4), from.at(4).load(4)),
         Kind::Record | Kind::Tuple => {
             ty.fields().fold(flat, |flat, (field, offset)| {
                 to_flat(field, from.at(offset), flat);
@@ -164,14 +164,10 @@ pub fn copy(ty: &Type, from: Location, to: Location) {
             let len = from.string().len() as u32;
             copy_bytes(from.items(1, 1).0, to.new_items(1, 1, len), len);
         }
-        Kind::List => {
+        Kind::List | Kind::Map => {
             let item = ty.item();
             let (from, count) = from.items(item.size, item.align);
-            let to = to.new_items(item.size, item.align, count);
-            match item.kind {
-                Kind::Signed | Kind::Unsigned | Kind::Float => copy_bytes(from, to, count * item.size),
-                _ => (0..count).map(|index| index * item.size).for_each(|at| copy(item, from.at(at), to.at(at))),
-            }
+            copy_items(item, from, to.new_items(item.size, item.align, count), count);
         }
         Kind::Record | Kind::Tuple => ty.fields().for_each(|(field, at)| copy(field, from.at(at), to.at(at))),
         Kind::Variant | Kind::Option | Kind::Result => {
@@ -179,6 +175,13 @@ pub fn copy(ty: &Type, from: Location, to: Location) {
             to.store(ty.case_bytes(), from.load(ty.case_bytes()));
             case.ty.inspect(|payload| copy(payload, from.at(case.offset), to.at(case.offset)));
         }
+    }
+}
+
+pub fn copy_items(item: &Type, from: Location, to: Location, count: u32) {
+    match item.kind {
+        Kind::Signed | Kind::Unsigned | Kind::Float => copy_bytes(from, to, count * item.size),
+        _ => (0..count).map(|index| index * item.size).for_each(|at| copy(item, from.at(at), to.at(at))),
     }
 }
 

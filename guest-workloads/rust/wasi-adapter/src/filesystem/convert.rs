@@ -3,13 +3,14 @@
 use alloc::string::String;
 use alloc::vec::Vec;
 
-use crate::abi::{self, Out, lower_as};
+use crate::abi::{self, OpenCase, Out, lower_as};
 use crate::clocks::{Datetime, NS_PER_SECOND, datetime};
+use crate::linker::is_0_3;
 use crate::preview1::{Errno, Status};
 
 pub type FsOut<T> = Out<Result<T, Errno>>;
 
-/// The error number for each case of `error-code`.
+/// The error number for each case of `error-code`. WASI 0.3 lacks the second one.
 const ERRNOS: [u8; 37] = [
     2, 6, 7, 8, 10, 16, 19, 20, 22, 25, 26, 27, 28, 29, 31, 32, 34, 35, 37, 43, 44, 46, 48, 51, 54, 55, 56, 58, 59, 60,
     61, 63, 64, 69, 70, 74, 75,
@@ -17,8 +18,9 @@ const ERRNOS: [u8; 37] = [
 /// The case `io`, which stands for all other numbers.
 const IO: usize = 13;
 
-lower_as!(Errno => u8, |errno| {
-    ERRNOS.iter().position(|known| u32::from(*known) == errno.0).unwrap_or(IO) as u8
+lower_as!(Errno => OpenCase, |errno| {
+    let case = ERRNOS.iter().position(|known| u32::from(*known) == errno.0).unwrap_or(IO) as u8;
+    OpenCase(case.saturating_sub(is_0_3().into()))
 });
 
 /// A `filetype` of preview 1.
@@ -26,10 +28,10 @@ pub struct FileType(pub u8);
 
 pub const DIRECTORY: u8 = 3;
 
-/// The case of `descriptor-type` for each [`FileType`].
-const DESCRIPTOR_TYPES: [u8; 8] = [0, 1, 2, 3, 6, 7, 7, 5];
+/// The case of `descriptor-type` for each [`FileType`], in WASI 0.2 and in 0.3.
+const DESCRIPTOR_TYPES: [[u8; 8]; 2] = [[0, 1, 2, 3, 6, 7, 7, 5], [7, 0, 1, 2, 5, 6, 6, 4]];
 
-lower_as!(FileType => u8, |kind| DESCRIPTOR_TYPES[usize::from(kind.0)]);
+lower_as!(FileType => OpenCase, |kind| OpenCase(DESCRIPTOR_TYPES[usize::from(is_0_3())][usize::from(kind.0)]));
 
 type Timestamps = (Option<Datetime>, (Option<Datetime>, Option<Datetime>));
 

@@ -6,18 +6,25 @@ use super::convert::{FsOut, Times, hash, utf8};
 use super::{Descriptor, READ, WRITE};
 use crate::abi::string;
 use crate::handles::Handle;
-use crate::preview1::{self as p1, READ_RIGHT, Status, WRITE_RIGHT};
+use crate::preview1::{self as p1, Errno, READ_RIGHT, Status, WRITE_RIGHT};
 
-/// The defined bits of `path-flags`, `open-flags` and `descriptor-flags`. Others are ignored.
+/// The defined bits of `path-flags` and `open-flags`. Others are ignored.
 const PATH_FLAGS: u32 = 0b1;
 const OPEN_FLAGS: u32 = 0b1111;
-const DESCRIPTOR_FLAGS: u32 = 0b11_1111;
+
+/// Some of the `open-flags`.
+const ONLY_DIRECTORY: u32 = 0b10;
+const CREATE_OR_TRUNCATE: u32 = 0b1001;
+/// The `descriptor-flags` for synchronised writes.
+const SYNC_FLAGS: u8 = 0b1_1100;
 
 type Directory = Handle<Descriptor>;
 
 /// Returns a checked path as preview 1 takes it, which makes the calls below safe.
 fn raw(address: u32, len: u32) -> (*const u8, usize) {
-    (string(address, len).as_ptr(), len as usize)
+    // The world would take the slash of `/` for the end of an empty name.
+    let path = Some(string(address, len)).filter(|path| !path.starts_with('/')).unwrap_or("/.");
+    (path.as_ptr(), path.len())
 }
 
 #[unsafe(export_name = "wasi:filesystem/types#[method]descriptor.open-at")]
@@ -30,10 +37,19 @@ extern "C" fn open(
     flags: u32,
     out: FsOut<Handle<Descriptor>>,
 ) {
-    let flags = (flags & DESCRIPTOR_FLAGS) as u8;
+    let (directory, path, asked) = (directory.get(), string(path, len), flags as u8);
+    if asked & SYNC_FLAGS != 0 {
+        return out.set(Err(Errno::NOT_SUPPORTED));
+    }
+    if how & ONLY_DIRECTORY != 0 && how & OPEN_FLAGS != ONLY_DIRECTORY {
+        return out.set(Err(Errno::INVALID));
+    }
+    // As in wasmtime, some flags are implied.
+    let read = if asked & WRITE == 0 { READ } else { asked & READ };
+    let flags = read | if how & CREATE_OR_TRUNCATE == 0 { asked & WRITE } else { WRITE };
     let right = |flag, right| if flags & flag == 0 { 0 } else { right };
-    let (path, rights) = (string(path, len), right(READ, READ_RIGHT) | right(WRITE, WRITE_RIGHT));
-    let opened = directory.get().fd.open(lookup & PATH_FLAGS, path, how & OPEN_FLAGS, rights);
+    let rights = right(READ, READ_RIGHT) | right(WRITE, WRITE_RIGHT);
+    let opened = directory.fd.open(lookup & PATH_FLAGS, path, how & OPEN_FLAGS, rights);
     out.set(opened.map(|fd| Handle::new(Descriptor { fd, flags })));
 }
 

@@ -26,7 +26,7 @@ pub struct Body {
     file: OnceCell<Fd>,
     pub declared_bytes: Option<u64>,
     pub written_bytes: Cell<u64>,
-    /// Whether the guest has dropped the body without `finish`.
+    /// Whether the body lacks a regular end.
     pub is_aborted: Cell<bool>,
     is_taken: Cell<bool>,
 }
@@ -82,11 +82,20 @@ impl Body {
         ROOT.unlink(NAME).map(|()| self.file.get_or_init(|| file))
     }
 
-    fn size_error(&self) -> HttpError {
+    /// Compares a body that has ended with its `content-length`.
+    pub fn check_size(&self) -> Result<(), HttpError> {
+        let written = self.written_bytes.get();
         match self.destination.get() {
-            Destination::Nowhere => HttpError::RequestBodySize(self.written_bytes.get()),
-            _ => HttpError::ResponseBodySize(self.written_bytes.get()),
+            _ if self.declared_bytes.is_none_or(|declared| declared == written) => Ok(()),
+            Destination::Nowhere => Err(HttpError::RequestBodySize(written)),
+            _ => Err(HttpError::ResponseBodySize(written)),
         }
+    }
+}
+
+pub fn drop_trailers(trailers: Handle<Fields>) {
+    if trailers.take().read(|list| !list.0.is_empty()) {
+        note("the output has no place for trailers; send them as header fields");
     }
 }
 
@@ -122,12 +131,8 @@ extern "C" fn finish(
 ) {
     let outgoing = body.take();
     outgoing.is_finished.set(true);
-    if abi::is_some(has_trailers) && trailers.take().read(|list| !list.0.is_empty()) {
-        note("the output has no place for trailers; send them as header fields");
-    }
-    let body = &outgoing.body;
-    let is_whole = body.declared_bytes.is_none_or(|bytes| bytes == body.written_bytes.get());
-    out.set(if is_whole { Ok(()) } else { Err(body.size_error()) });
+    abi::is_some(has_trailers).then(|| drop_trailers(trailers));
+    out.set(outgoing.body.check_size());
 }
 
 #[unsafe(export_name = "wasi:http/types#http-error-code")]

@@ -4,7 +4,7 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 
-use crate::abi::{self, Bytes, Out, lower_as};
+use crate::abi::{self, Bytes, OpenCase, Out, lower_as};
 use crate::handles::Handle;
 
 /// Fields that describe a connection. A guest neither sees nor sets them, as in wasmtime.
@@ -35,7 +35,7 @@ enum HeaderError {
     Immutable,
 }
 
-lower_as!(HeaderError => u8, |error| error as u8);
+lower_as!(HeaderError => OpenCase, |error| OpenCase(error as u8));
 
 type FieldsOut<T> = Out<Result<T, HeaderError>>;
 
@@ -96,6 +96,10 @@ impl Fields {
         }
     }
 
+    fn copies(&self, name: &str) -> Vec<Bytes> {
+        self.read(|list| list.values(name).map(|value| Bytes(value.to_vec())).collect())
+    }
+
     /// Replaces all values of a name.
     fn set(&self, name: &str, values: &[[u32; 2]]) -> Result<(), HeaderError> {
         let values = values.iter().map(|[address, len]| abi::list(*address, *len));
@@ -132,8 +136,14 @@ extern "C" fn from_list(address: u32, len: u32, out: FieldsOut<Handle<Fields>>) 
 
 #[unsafe(export_name = "wasi:http/types#[method]fields.get")]
 extern "C" fn get(fields: Handle<Fields>, name: u32, len: u32, out: Out<Vec<Bytes>>) {
-    let (name, owned) = (abi::string(name, len), |value: &[u8]| Bytes(value.to_vec()));
-    out.set(fields.get().read(|list| list.values(name).map(owned).collect()));
+    out.set(fields.get().copies(abi::string(name, len)));
+}
+
+#[unsafe(export_name = "wasi:http/types@0.3#[method]fields.get-and-delete")]
+extern "C" fn get_and_delete(fields: Handle<Fields>, name: u32, len: u32, out: FieldsOut<Vec<Bytes>>) {
+    let (fields, name) = (fields.get(), abi::string(name, len));
+    let values = fields.copies(name);
+    out.set(fields.set(name, &[]).map(|()| values));
 }
 
 #[unsafe(export_name = "wasi:http/types#[method]fields.has")]

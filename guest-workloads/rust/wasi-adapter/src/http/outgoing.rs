@@ -1,5 +1,5 @@
-//! Requests to other servers. A guest can build one, and is denied when it sends it. A setter
-//! returns whether it has failed.
+//! Requests to other servers. A guest can build one, and is denied when it sends it. In WASI 0.3, a
+//! handler's own request has this type too. A setter returns whether it has failed.
 
 use alloc::rc::Rc;
 use alloc::string::String;
@@ -7,26 +7,41 @@ use core::cell::{Cell, RefCell};
 
 use super::body::{Body, Destination, OutgoingBody};
 use super::fields::{FieldList, Fields, is_token};
+use super::options::{Options, RequestOptions};
+use super::parse::Head;
+use super::streamed::BodyStreams;
 use super::variants::{HttpError, METHODS, Named, SCHEMES, name_of};
 use crate::abi::{self, Out};
 use crate::handles::Handle;
 use crate::sockets::note_denial;
 
-struct OutgoingRequest {
+pub struct OutgoingRequest {
     method: RefCell<String>,
     scheme: RefCell<Option<String>>,
     authority: RefCell<Option<String>>,
     path_with_query: RefCell<Option<String>>,
     fields: FieldList,
     body: Rc<Body>,
+    pub streams: Cell<Option<BodyStreams>>,
+    pub options: Option<Rc<RequestOptions>>,
 }
 
-/// The timeouts to connect, for the first byte, and between bytes.
-#[derive(Default)]
-struct RequestOptions([Cell<Option<u64>>; 3]);
+pub type Request = Handle<OutgoingRequest>;
 
-type Request = Handle<OutgoingRequest>;
-type Options = Handle<RequestOptions>;
+impl OutgoingRequest {
+    pub fn new(fields: FieldList, streams: Option<BodyStreams>, options: Option<Rc<RequestOptions>>) -> Self {
+        let (method, body) = (RefCell::new("GET".into()), Body::new(Destination::Nowhere, &fields));
+        let (scheme, authority, path_with_query) = Default::default();
+        Self { method, scheme, authority, path_with_query, fields, body, streams: Cell::new(streams), options }
+    }
+
+    pub fn received(head: Head, streams: BodyStreams) -> Self {
+        let parts = [head.scheme, head.authority, head.path_with_query];
+        let [scheme, authority, path_with_query] = parts.map(|part| RefCell::new(Some(part)));
+        let method = RefCell::new(head.method);
+        Self { method, scheme, authority, path_with_query, ..Self::new(head.fields, Some(streams), None) }
+    }
+}
 
 /// Sets a part of the URI, unless it has a space or a control character.
 fn set_part(part: &RefCell<Option<String>>, value: Option<String>) -> bool {
@@ -47,10 +62,7 @@ extern "C" fn handle(request: Request, has_options: u32, options: Options, out: 
 
 #[unsafe(export_name = "wasi:http/types#[constructor]outgoing-request")]
 extern "C" fn new(fields: Handle<Fields>) -> Request {
-    let fields = fields.take().read(FieldList::clone);
-    let (method, body) = (RefCell::new("GET".into()), Body::new(Destination::Nowhere, &fields));
-    let (scheme, authority, path_with_query) = Default::default();
-    Handle::new(OutgoingRequest { method, scheme, authority, path_with_query, fields, body })
+    Handle::new(OutgoingRequest::new(fields.take().read(FieldList::clone), None, None))
 }
 
 #[unsafe(export_name = "wasi:http/types#[method]outgoing-request.body")]
@@ -104,27 +116,3 @@ extern "C" fn set_path_with_query(request: Request, some: u32, text: u32, len: u
     let path = abi::is_some(some).then(|| abi::string(text, len).into());
     set_part(&request.get().path_with_query, path)
 }
-
-#[unsafe(export_name = "wasi:http/types#[constructor]request-options")]
-extern "C" fn new_options() -> Options {
-    Handle::new(RequestOptions::default())
-}
-
-macro_rules! timeouts {
-    ($($index:literal = $name:literal),*) => {$(
-        const _: () = {
-            #[unsafe(export_name = concat!("wasi:http/types#[method]request-options.", $name))]
-            extern "C" fn get(options: Options, out: Out<Option<u64>>) {
-                out.set(options.get().0[$index].get());
-            }
-
-            #[unsafe(export_name = concat!("wasi:http/types#[method]request-options.set-", $name))]
-            extern "C" fn set(options: Options, some: u32, ns: u64) -> bool {
-                options.get().0[$index].set(abi::is_some(some).then_some(ns));
-                false
-            }
-        };
-    )*};
-}
-
-timeouts!(0 = "connect-timeout", 1 = "first-byte-timeout", 2 = "between-bytes-timeout");

@@ -3,10 +3,11 @@
 
 use alloc::string::String;
 use alloc::vec::Vec;
-use core::cell::RefCell;
+use core::cell::{Cell, RefCell};
 
 use super::fields::{FieldList, is_forbidden, is_token, is_value};
 use crate::cli::BAD_INPUT;
+use crate::heap::Global;
 use crate::log::fail;
 use crate::preview1::{Errno, STDIN};
 use crate::streams::Source;
@@ -19,6 +20,9 @@ const WINDOW_BYTES: u64 = 4_096;
 const NO_REQUEST: &str = "the slice of an HTTP handler must begin with a request line, such as `GET / HTTP/1.1`";
 const BAD_LENGTH: &str = "the request's `content-length` is not the length of its body";
 const BAD_CHUNK: &str = "the request's body is not in chunked form, or has trailers";
+
+/// Whether the method of the request is `HEAD`, so that its response needs no body.
+pub static IS_HEAD: Global<Cell<bool>> = Global(Cell::new(false));
 
 pub struct Head {
     pub method: String,
@@ -49,6 +53,7 @@ pub fn request() -> (Head, RequestBody) {
         [method, target, version] if is_token(method) && version.starts_with("HTTP/") => (method, target),
         _ => bad(NO_REQUEST),
     };
+    IS_HEAD.0.set(method == "HEAD");
     let mut fields = reader.fields();
     reader.begin_body(&fields);
     let host = fields.values("host").next().map_or(Ok("localhost"), str::from_utf8);

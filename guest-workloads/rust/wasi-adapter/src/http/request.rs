@@ -13,7 +13,7 @@ use crate::handles::Handle;
 use crate::streams::InputStream;
 
 pub struct IncomingRequest {
-    pub head: Head,
+    head: Head,
     body: Cell<Option<RequestBody>>,
 }
 

@@ -1,31 +1,41 @@
 //! The response: a status line, header fields, and a body that ends with the output.
 
+use alloc::boxed::Box;
 use alloc::rc::Rc;
 use core::cell::Cell;
 
 use super::body::{Body, Destination, OutgoingBody};
 use super::fields::{FieldList, Fields};
+use super::parse::IS_HEAD;
+use super::streamed::BodyStreams;
 use crate::abi::{self, Out};
 use crate::handles::Handle;
+use crate::linker::is_0_3;
 use crate::log::fail;
-use crate::preview1::{Errno, STDOUT};
-
-/// Exit code of a run without a complete response.
-const NO_RESPONSE: u32 = 1;
+use crate::preview1::{STDOUT, proc_exit};
+use crate::task::{self, NO_RESULT, TaskResult};
 
 const STATUSES_WITHOUT_BODY: [u32; 2] = [204, 304];
 
 pub struct OutgoingResponse {
     status: Cell<u32>,
     fields: FieldList,
-    body: Rc<Body>,
+    pub body: Rc<Body>,
+    pub streams: Cell<Option<BodyStreams>>,
 }
 
 /// Receives the response that the guest sends.
-pub struct ResponseOutparam(pub Rc<Cell<Option<Rc<OutgoingResponse>>>>);
+pub struct ResponseOutparam;
 
 impl OutgoingResponse {
-    fn send(&self) -> Result<(), Errno> {
+    pub fn new(fields: Handle<Fields>, streams: Option<BodyStreams>) -> Handle<Self> {
+        let fields = fields.take().read(FieldList::clone);
+        let body = Body::new(Destination::File, &fields);
+        Handle::new(Self { status: Cell::new(200), fields, body, streams: Cell::new(streams) })
+    }
+
+    /// Writes the head, and the body so far.
+    pub fn send(&self) {
         let mut head = b"HTTP/1.1 ".to_vec();
         head.extend([100, 10, 1].map(|unit| b'0' + (self.status.get() / unit % 10) as u8));
         head.extend(b" \r\n");
@@ -33,30 +43,35 @@ impl OutgoingResponse {
             head.extend([name.as_bytes(), b": ", value, b"\r\n"].concat());
         }
         head.extend(b"\r\n");
-        STDOUT.write(None, &head)?;
-        self.body.send()
+        let sent = STDOUT.write(None, &head).and_then(|()| self.body.send());
+        sent.unwrap_or_else(|_| fail(NO_RESULT, "cannot write the response"));
+    }
+
+    /// Returns why the output is no whole response.
+    pub fn defect(&self) -> Option<&'static str> {
+        match self.body.declared_bytes {
+            _ if IS_HEAD.0.get() || STATUSES_WITHOUT_BODY.contains(&self.status.get()) => None,
+            Some(_) => self.body.check_size().err().map(|_| "the response's body does not have its `content-length`"),
+            None => self.body.is_aborted.get().then_some("the response's body broke off before its end"),
+        }
     }
 }
 
-/// Fails the run unless the guest has sent a whole response to a request with this method.
-pub fn check_complete(sent: Option<Rc<OutgoingResponse>>, method: &str) {
-    let Some(response) = sent else { fail(NO_RESPONSE, "the handler returned without a response") };
-    let (body, written) = (&response.body, response.body.written_bytes.get());
-    match body.declared_bytes {
-        _ if method == "HEAD" || STATUSES_WITHOUT_BODY.contains(&response.status.get()) => {}
-        Some(declared) if declared != written => {
-            fail(NO_RESPONSE, "the response's body is shorter than its `content-length`")
-        }
-        None if body.is_aborted.get() => fail(NO_RESPONSE, "the handler dropped the response's body without `finish`"),
-        _ => {}
+impl TaskResult for Rc<OutgoingResponse> {
+    /// A handler for WASI 0.2 runs until it returns.
+    fn is_complete(&self) -> bool {
+        false
+    }
+
+    fn exit(&self) -> ! {
+        self.defect().inspect(|defect| fail(NO_RESULT, defect));
+        proc_exit(0)
     }
 }
 
 #[unsafe(export_name = "wasi:http/types#[constructor]outgoing-response")]
 extern "C" fn new(fields: Handle<Fields>) -> Handle<OutgoingResponse> {
-    let fields = fields.take().read(FieldList::clone);
-    let body = Body::new(Destination::File, &fields);
-    Handle::new(OutgoingResponse { status: Cell::new(200), fields, body })
+    OutgoingResponse::new(fields, None)
 }
 
 #[unsafe(export_name = "wasi:http/types#[method]outgoing-response.status-code")]
@@ -67,7 +82,8 @@ extern "C" fn status(response: Handle<OutgoingResponse>) -> u32 {
 #[unsafe(export_name = "wasi:http/types#[method]outgoing-response.set-status-code")]
 extern "C" fn set_status(response: Handle<OutgoingResponse>, status: u32) -> bool {
     let (response, status) = (response.get(), status & 0xffff);
-    (100..1_000).contains(&status).then(|| response.status.set(status)).is_none()
+    let end = if is_0_3() { 600 } else { 1_000 };
+    (100..end).contains(&status).then(|| response.status.set(status)).is_none()
 }
 
 #[unsafe(export_name = "wasi:http/types#[method]outgoing-response.headers")]
@@ -93,11 +109,11 @@ extern "C" fn set(
     _: u32,
     _: u32,
 ) {
-    let outparam = outparam.take();
+    outparam.take();
     if abi::case(case, 2) == 1 {
-        fail(NO_RESPONSE, "the handler answered with an error code instead of a response");
+        fail(NO_RESULT, "the handler answered with an error code instead of a response");
     }
     let response = response.take();
-    response.send().unwrap_or_else(|_| fail(NO_RESPONSE, "cannot write the response"));
-    outparam.0.set(Some(response));
+    response.send();
+    task::set_result(Box::new(response));
 }

@@ -2,7 +2,7 @@
 
 use alloc::string::String;
 
-use crate::abi::{self, Lower, Place};
+use crate::abi::{self, Layout, Lower, Place};
 
 pub const METHODS: &[&str] = &["GET", "HEAD", "POST", "PUT", "DELETE", "CONNECT", "OPTIONS", "TRACE", "PATCH"];
 pub const SCHEMES: &[&str] = &["http", "https"];
@@ -17,8 +17,9 @@ pub fn name_of(known: &[&str], case: u32, address: u32, len: u32) -> String {
 }
 
 impl Lower for Named {
-    const ALIGN: u32 = <(u8, String)>::ALIGN;
-    const SIZE: u32 = <(u8, String)>::SIZE;
+    fn layout() -> Layout {
+        <(u8, String)>::layout()
+    }
 
     fn store(self, place: Place) {
         match self.0.iter().position(|known| *known == self.1) {
@@ -36,8 +37,9 @@ pub enum HttpError {
 }
 
 impl Lower for HttpError {
-    const ALIGN: u32 = 8;
-    const SIZE: u32 = 32;
+    fn layout() -> Layout {
+        Layout { size: 32, align: 8 }
+    }
 
     fn store(self, place: Place) {
         match self {

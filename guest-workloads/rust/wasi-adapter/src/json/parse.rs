@@ -41,6 +41,7 @@ fn value(reader: &mut Reader, ty: &Type, to: Location) {
             reader.position = start;
             reader.sequence(ARRAY, |reader, index| value(reader, item, items.at(index * item.size)));
         }
+        Kind::Map => map(reader, ty.item(), to),
         Kind::Record => record(reader, ty, to),
         Kind::Tuple => tuple(reader, ty, to),
         Kind::Option if reader.peek() == Some(b'n') => {
@@ -100,6 +101,27 @@ fn string(reader: &mut Reader, to: Location) {
         reader.position = start;
         reader.expected("a string in UTF-8");
     }
+}
+
+/// Parses an object. A key that is neither a string nor a char is in quotes too.
+fn map(reader: &mut Reader, entry: &Type, to: Location) {
+    let start = reader.position;
+    let count = reader.sequence(OBJECT, |reader, _| reader.skip_value());
+    let entries = to.new_items(entry.size, entry.align, count);
+    let ((key, _), (item, offset)) = (entry.field(0), entry.field(1));
+    reader.position = start;
+    reader.sequence(OBJECT, |reader, index| {
+        let to = entries.at(index * entry.size);
+        if key.is_text() {
+            value(reader, key, to);
+        } else {
+            reader.expect(b'"');
+            value(reader, key, to);
+            reader.expect(b'"');
+        }
+        reader.expect(b':');
+        value(reader, item, to.at(offset));
+    });
 }
 
 fn tuple(reader: &mut Reader, ty: &Type, to: Location) {

@@ -52,6 +52,11 @@ impl Printer {
                 let (items, count) = from.items(item.size, item.align);
                 self.sequence("[]", 0..count, |this, index| this.value(item, items.at(index * item.size)))
             }
+            Kind::Map => {
+                let entry = ty.item();
+                let (entries, count) = from.items(entry.size, entry.align);
+                self.sequence("{}", 0..count, |this, index| this.entry(entry, entries.at(index * entry.size)))
+            }
             Kind::Tuple => self.sequence("[]", ty.fields(), |this, (field, at)| this.value(field, from.at(at))),
             Kind::Record => self.sequence("{}", ty.members.iter(), |this, field| {
                 write!(this, "\"{}\":", field.name.as_str())?;
@@ -65,6 +70,15 @@ impl Printer {
             }
             Kind::Own | Kind::Borrow => unreachable!("the linker offers no function with handles"),
         }
+    }
+
+    fn entry(&mut self, entry: &Type, from: Location) -> fmt::Result {
+        let ((key, _), (item, offset)) = (entry.field(0), entry.field(1));
+        let quote = if key.is_text() { "" } else { "\"" };
+        self.write_str(quote)?;
+        self.value(key, from)?;
+        write!(self, "{quote}:")?;
+        self.value(item, from.at(offset))
     }
 
     fn payload(&mut self, ty: Option<&Type>, from: Location) -> fmt::Result {
