@@ -1,13 +1,19 @@
 """The Python program of the tutorial, as componentize-py packs it with its interpreter. The first
-result is timed from an empty data directory. Later runs have optimised code on both sides. The last
-row shows what a server saves, not a faster engine: only the peer starts a process.
+result is timed from an empty data directory. Later runs have optimised code on both sides. The
+third row shows what a server saves, not a faster engine: only the peer starts a process.
+
+The last row is the server's CPU time for a call of a [small handler](handler/wasi3.rs), over one
+connection.
 """
 
 from collections.abc import Iterator
+from functools import partial
 from urllib.request import Request, urlopen
 
 from harness import ROOT
 from measuring import WASMTIME, Bench, Row, compute, cpu_ms_of_servers, timed
+
+from subjects.small import build_handler, call_us
 
 SOURCES, TEXT = ROOT / "examples/components", ROOT / "LICENSE"
 # Enough to make the 10 ms of a clock tick negligible.
@@ -47,3 +53,14 @@ def rows(bench: Bench) -> Iterator[Row]:
         served(url)
         ours, theirs = bench.medians(7, lambda: served(url), precompiled)
     yield Row("the same, in a serving node", "ms", ours, theirs, "`wasmtime run`")
+    yield handlers(bench)
+
+
+def handlers(bench: Bench) -> Row:
+    node, names = bench.optimised_node("module", "add", build_handler("wasi3"), "--name=wasi3"), ["wasi3", "wasi2"]
+    bench.optimise(node, "module", "add", build_handler("wasi2"), "--name=wasi2")
+    with node.serving() as url:
+        ways = [partial(call_us, f"{url}/handlers/{name}", bench.count(4_000, quick=1_000), 1) for name in names]
+        bench.medians(1, *ways)
+        ours, theirs = bench.medians(7, *ways)
+    return Row("a call of a handler for WASI 0.3", "µs", ours, theirs, "the same for 0.2", 1.2)

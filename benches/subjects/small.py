@@ -5,7 +5,7 @@ resident size of one `flush` that delivers the whole queue. `run` counts the wor
 each time on a new node that has optimised code. The long jobs are eight loops of about a second.
 
 A call counts the vowels in 32 new bytes, in a new instance, and the client's time is left out. The
-node runs the plugin of `plugins` and stores a proof; the peer runs a [handler](handler/lib.rs).
+node runs the plugin of `plugins` and stores a proof; the peer runs a [handler](handler/wasi2.rs).
 """
 
 import os
@@ -152,10 +152,10 @@ def long_jobs(bench: Bench) -> Row:
     return Row("`verify` of long jobs on two cores, wall time", "s", two, one, "on one core", 0.55)
 
 
-def build_handler() -> Path:
+def build_handler(name: str) -> Path:
     options = [f"--manifest-path={ROOT}/benches/handler/Cargo.toml", f"--target-dir={CACHE}/handler"]
-    timed("cargo", "build", "--locked", "--release", "--target=wasm32-wasip2", *options)
-    return CACHE / "handler/wasm32-wasip2/release/vowels.wasm"
+    timed("cargo", "build", "--locked", "--release", "--target=wasm32-wasip2", f"--example={name}", *options)
+    return CACHE / f"handler/wasm32-wasip2/release/examples/{name}.wasm"
 
 
 def is_listening(port: int) -> bool:
@@ -178,7 +178,7 @@ def calls(bench: Bench) -> Iterator[Row]:
     serve = ["serve", "-Scli", "-Ccache=n", "--max-instance-reuse-count=1", f"--addr=127.0.0.1:{port}"]
     # A clock tick has 10 ms, so even a quick run needs many calls.
     count = bench.count(8_000, quick=1_000)
-    with node.serving() as url, running(WASMTIME, *serve, build_handler()):
+    with node.serving() as url, running(WASMTIME, *serve, build_handler("wasi2")):
         wait_until("wasmtime", partial(is_listening, port))
         urls = [f"{url}/v1/slices?module=vowels&fail=true", f"http://127.0.0.1:{port}/"]
         for case, connections, aim in ("a call, with 32 connections", 32, 2), ("the same, with one connection", 1, 5):

@@ -1,4 +1,6 @@
-//! An HTTP handler that counts the vowels in the body of a request.
+//! A handler for WASI 0.2 that counts the vowels in the body of a request.
+
+mod answer;
 
 use std::io::Read as _;
 
@@ -15,14 +17,12 @@ impl Guest for VowelCounter {
     fn handle(request: IncomingRequest, out: ResponseOutparam) {
         let (received, mut text) = (request.consume().unwrap(), Vec::new());
         received.stream().unwrap().read_to_end(&mut text).unwrap();
-        let count = text.iter().filter(|byte| b"aeiouAEIOU".contains(byte)).count();
-        let answer = format!("{{\"count\":{count}}}");
 
-        let length = ("content-length".to_owned(), answer.len().to_string().into_bytes());
+        let (length, answer) = answer::answer(&text);
         let response = OutgoingResponse::new(Fields::from_list(&[length]).unwrap());
         let body = response.body().unwrap();
         ResponseOutparam::set(out, Ok(response));
-        body.write().unwrap().blocking_write_and_flush(answer.as_bytes()).unwrap();
+        body.write().unwrap().blocking_write_and_flush(&answer).unwrap();
         OutgoingBody::finish(body, None).unwrap();
     }
 }
