@@ -269,10 +269,13 @@ fn the_strings_of_a_component_guide_the_search() {
 #[test]
 fn the_arguments_of_a_function_keep_their_types() {
     let here = Workplace::new();
-    here.file("app.wat", fs::read(root().join("tests/vectors/link-v2-parts.wat")).unwrap());
-    for (function, seed) in
-        [("echo", "not JSON"), ("echo-shape", "\"none\""), ("boxed", "{\"number\": 1}")]
-    {
+    for (vector, function, seed) in [
+        ("link-v2-parts.wat", "echo", "not JSON"),
+        ("link-v2-parts.wat", "echo-shape", "\"none\""),
+        ("link-v2-parts.wat", "boxed", "{\"number\": 1}"),
+        ("link-v3-map.wat", "echo", "[{\"1\": {}}]"),
+    ] {
+        here.file("app.wat", fs::read(root().join("tests/vectors").join(vector)).unwrap());
         here.file("seed", seed);
         let found = report(
             &here,
