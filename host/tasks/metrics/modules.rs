@@ -40,7 +40,11 @@ struct LabelledModules {
 
 impl ModuleCounters {
     pub fn new(registry: &Registry) -> Self {
-        Self { runs: registered(registry, MODULE_RUNS.counter()), labelled: Mutex::default() }
+        let runs = registered(registry, MODULE_RUNS.counter());
+        let counters = Self { runs, labelled: Mutex::default() };
+        // A scrape has no metric without a series.
+        counters.series(OTHER, OTHER, &Tenant::OWNER);
+        counters
     }
 
     /// Counts a run. `name` returns the tenant's name for the module.
@@ -104,7 +108,7 @@ mod tests {
             }
         }
         let series = registry.gather()[0].get_metric().len();
-        assert_eq!(series, 2 * (MODULE_LABELS_MAX + 19 * TOKEN_MODULES_MAX + 20));
+        assert_eq!(series, 2 * (MODULE_LABELS_MAX + 19 * TOKEN_MODULES_MAX + tokens.len() + 1));
         let done = |module: &str, name: &str| {
             counters.runs.with_label_values(&[module, name, "t19", "done"])
         };
