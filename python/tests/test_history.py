@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from support import GUESTS, NodeTest
 
-from compute_node import NodeError
+from compute_node import GuestFailed, NodeError
 
 FAILING = b'(module (memory (export "memory") 1) (func (export "run") (result i32) (i32.const 1)))'
 VECTORS = GUESTS.parents[1] / "tests/vectors"
@@ -17,9 +17,8 @@ class HistoryTest(NodeTest):
             stored = self.node.add_module(plugin, "shout", invoke="shout", driver=driver)
             self.assertIn("extism:host/user#lookup", stored.warnings[0])
             self.assertEqual(self.node.run("shout", b"quiet").output, b"QUIET")
-        with self.assertRaises(NodeError) as refused:
-            self.node.add_module(plugin, driver=FAILING)
-        self.assertEqual(refused.exception.code, "driver")
+        self.node.add_module(plugin, "shout", driver=FAILING)
+        self.assertRaises(GuestFailed, self.node.run, "shout", b"quiet")
 
     def test_a_new_build_is_tried_on_recorded_calls(self) -> None:
         words = GUESTS / "word-count-rust.wasm"
