@@ -5,14 +5,17 @@ import sys
 from dataclasses import dataclass
 
 HEADER = "| task | result | ratio | peer |\n|---|---|---|---|"
-# Each task, with its subject and a pattern for its cases. The worst ratios belong here too.
+# Each task, with its subject and a pattern for its case. The worst ratios belong here too.
 TASKS = [
     ("run 16 compute kernels, on average", "meter", "geometric mean of 16 kernels"),
     ("hash seven bytes as a command", "start", "one small slice"),
+    ("a small HTTP call with its proof: CPU time", "small", "a call, with 32 connections"),
+    ("run a module on 20,000 small files: CPU time", "small", "`run` of a module on 20,000 files"),
+    ("gofmt on 2,000 files", "tools", "a run"),
+    ("the same again, from the cache", "tools", "its unchanged repeat"),
     ("`compare` two guests on 200 inputs", "compare", "two builds .*, 200 inputs of 100 lines"),
     ("send a growing folder for 14 days: bytes", "delivery", "scale 10: on the wire"),
     ("the same: CPU time", "delivery", "scale 10: CPU time"),
-    ("send scattered changes of a database or disk image: bytes", "delivery", "scattered changes .*"),
     ("generate a token of an LLM with 360M parameters", "language", "360M Q8_0, generated token"),
 ]
 
@@ -36,19 +39,11 @@ def results(tables: str, subject: str) -> list[Result]:
     return [Result(*cells) for cells in rows]
 
 
-def span(figures: list[str]) -> str:
-    """Returns the range of figures with one unit, such as `1.50 to 12.3 ms`."""
-    ordered = sorted(figures, key=lambda figure: float(figure.split()[0].replace(",", "")))
-    return ordered[0] if ordered[0] == ordered[-1] else f"{ordered[0].split()[0]} to {ordered[-1]}"
-
-
-def line(tables: str, task: str, subject: str, cases: str) -> str:
-    found = [result for result in results(tables, subject) if re.fullmatch(cases, result.case)]
-    if not found:
-        sys.exit(f"the README needs a result `{cases}`; run `benches/headline.py {subject}`")
-    time = span([result.ours for result in found])
-    ratio = span([result.ratio for result in found])
-    return f"| {task} | {time} | {ratio} | {found[0].peer} |"
+def line(tables: str, task: str, subject: str, case: str) -> str:
+    for result in results(tables, subject):
+        if re.fullmatch(case, result.case):
+            return f"| {task} | {result.ours} | {result.ratio} | {result.peer} |"
+    sys.exit(f"the README needs a result `{case}`; run `benches/headline.py {subject}`")
 
 
 def with_summary(readme: str, tables: str) -> str:

@@ -60,7 +60,7 @@ def rows(bench: Bench) -> Iterator[Row]:
     verify = partial(first_verify_ms, node)
 
     for case, photo in [
-        ("the photo of the README", lake),
+        ("the photo `lake.jpg`", lake),
         ("a photo of 11 megapixels", photos(bench.directory(), 1)[0]),
     ]:
         convert = partial(run, "convert", photo, "--to", "webp 400", "--proof")

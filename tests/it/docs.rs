@@ -123,7 +123,8 @@ fn each_sh_block_works_and_prints_what_is_shown() {
         let text = read(document);
         assert!(examples(&text).next().is_some(), "{document} has no `sh` block");
         for Example { commands, output } in examples(&text) {
-            if commands == "cargo test\n" || commands.contains("| jq") && !require("jq") {
+            let lacks = |tool| commands.contains(tool) && !require(tool);
+            if commands == "cargo test\n" || lacks("jq") || lacks("wasm32-wasip1") {
                 continue;
             }
             let ran = run_block(commands, &here);

@@ -18,11 +18,13 @@ if __name__ == "__main__":
         script = 'node() { "$0" "$@"; }\n' + "".join(commands for commands, _ in steps)
         # A busy machine must not end the budget.
         script = script.replace("--shrink=", "--shrink-budget 1h --shrink=")
-        printed = subprocess.check_output(["bash", "-c", script, node.program], cwd=node.work, env=node.env, text=True)
+        command = ["bash", "-c", script, node.program]
+        # The last example finds a difference, and so exits with 1.
+        printed = subprocess.run(command, cwd=node.work, env=node.env, text=True, stdout=subprocess.PIPE).stdout
         assert len(steps) == 4
         rest = printed
         for _, shown in steps:
             for excerpt in shown.split("...\n"):
                 _, found, rest = rest.partition(excerpt)
                 assert found, f"{excerpt}\nis not in\n{printed}"
-        print("the port of the guide ends in agreement")
+        print("the examples of the guide print what it shows")
