@@ -96,6 +96,8 @@ pub fn named_functions(wasm: &[u8]) -> Vec<NamedFunction> {
 
 pub fn is_library_file(file: &str) -> bool {
     LIBRARY_PATHS.iter().any(|path| file.contains(path))
+        // The dependencies of Rust's `std`. Those of a program are below its author's `CARGO_HOME`.
+        || file.starts_with("/cargo/registry/")
         || file.contains(".zig") && ZIG_PATHS.iter().any(|path| file.contains(path))
 }
 

@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 
 /// The dates of the rounds, in milliseconds since 1970.
 const DATES_MS: [u64; 4] = [
-    // 2029-06-14T06:23:17.123Z: each field differs from the default time.
-    1_876_112_597_123,
+    // 2029-06-14T10:23:17.123Z: office hours, and each field differs from the default time.
+    1_876_126_997_123,
     // 2032-02-29T17:41:38.456Z: a leap day.
     1_961_689_298_456,
     // 2036-12-31T23:59:58.789Z: day 366, in the first week of the next year.

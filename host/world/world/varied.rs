@@ -16,6 +16,8 @@ const COARSE_NS: u64 = 16_000_000;
 
 /// The distance between the times of two files. Each field of a time of day changes with it.
 const FILE_AGE_STEP_NS: u64 = 3_661_001_001_001;
+/// The age of an old file: 397 days. Each field of a date changes with it.
+const OLD_FILE_AGE_NS: u64 = 397 * 86_400_000_000_000;
 
 impl World {
     /// Counts an event, and returns whether it is varied.
@@ -63,16 +65,23 @@ impl World {
     }
 
     /// Returns a time of a file as the program learns it. Varied, the files of the job have
-    /// distinct ages, which grow with the inode in the first round, and fall in the second.
+    /// distinct ages: old ones that grow with the inode in the first round, and young ones that
+    /// fall in the second.
     pub(crate) fn read_file_time(&mut self, inode: Inode, time: FileTime) -> u64 {
-        let ns = self.read_time(time);
         let is_of_job = inode <= self.last_job_inode && matches!(time, FileTime::SinceStart(0));
+        // The time of the program's own change is a reading of the clock.
+        if !is_of_job && matches!(time, FileTime::SinceStart(_)) {
+            self.meet(Choice::Time);
+        }
+        let ns = self.read_time(time);
         if !is_of_job || !self.is_varied(Choice::Metadata) {
             return ns;
         }
-        let is_first_round = self.start.variation.round == 0;
-        let age = if is_first_round { inode } else { self.last_job_inode + 1 - inode };
-        ns.saturating_sub(age.saturating_mul(FILE_AGE_STEP_NS))
+        let (youngest_ns, steps) = match self.start.variation.round {
+            0 => (OLD_FILE_AGE_NS, inode),
+            _ => (0, self.last_job_inode + 1 - inode),
+        };
+        ns.saturating_sub(youngest_ns).saturating_sub(steps.saturating_mul(FILE_AGE_STEP_NS))
     }
 
     /// Returns the bits that are inverted in each inode that the program learns. That reverses the

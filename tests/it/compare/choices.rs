@@ -113,9 +113,40 @@ fn each_open_choice_is_found_at_its_line() {
         let line = FAULTS.lines().position(|it| it.ends_with(&format!("// {fault}"))).unwrap() + 1;
         let places = found["dependences"][0]["explanation"]["places"].to_string();
         assert!(places.contains(&format!("faults.rs:{line}, in ")), "{kind}: {places}");
+        assert_eq!(
+            places.matches(".rs:").count(),
+            places.matches("faults.rs:").count(),
+            "{places}"
+        );
     }
     let allowed = here.run(&format!("compare {job} listing --allow listing"));
     says(&allowed, 0, &["not varied listing (--allow)"]);
+}
+
+#[test]
+fn a_date_that_a_file_or_the_hour_reveals_is_a_dependence() {
+    const DATES: &str = r#"
+    use std::time::{SystemTime, UNIX_EPOCH};
+    fn main() {
+        let hours = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap().as_secs() / 3_600;
+        let changed = |path| hours(std::fs::metadata(path).unwrap().modified().unwrap());
+        let is_so = match &*std::env::args().nth(1).unwrap() {
+            "old" => changed("/in/slice") + 30 * 24 < hours(SystemTime::now()),
+            "written" => std::fs::write("/tmp/a", "a").is_ok() && changed("/tmp/a") > 400_000,
+            _ => (9..17).contains(&(hours(SystemTime::now()) % 24)),
+        };
+        println!("{is_so}");
+    }"#;
+    if !require("wasm32-wasip1") {
+        return;
+    }
+    let here = Workplace::new();
+    here.file("data", "");
+    build_for("wasm32-wasip1", &here, "dates", DATES, "-Cdebuginfo=0");
+    for (case, kind) in [("old", "metadata"), ("written", "time"), ("office", "time")] {
+        let found = report(&here, &format!("dates.wasm data --engines winch --arg {case}"));
+        assert_eq!(kinds(&found), [kind], "{case}: {found}");
+    }
 }
 
 #[test]
