@@ -15,6 +15,8 @@ use compute_view::session::StepFile;
 /// Bytes at the start of a file by which it is recognised after an edit.
 const PREFIX_BYTES: usize = 64;
 
+const SHARED_READ_BITS: u32 = 0o044;
+
 /// Returns the starts that the source of an edited content can have had, the longest first.
 fn prefixes_of(content: &[u8]) -> impl Iterator<Item = &[u8]> {
     (1..=content.len().min(PREFIX_BYTES)).rev().map(|end| &content[..end])
@@ -61,10 +63,16 @@ impl<'a> MoveSources<'a> {
         self.suggest_to(change);
     }
 
-    /// Does the same on weak evidence, which gives an existing file no new permission.
+    /// Does the same on weak evidence. An existing file gets no new permission, and loses only
+    /// those of the users who cannot read a source.
     fn suggest_to(&self, change: &mut PathChange) {
+        let exists = change.access.is_some();
         change.access = change.access.take().or_else(|| self.access.clone());
         change.withheld = self.withheld_from(change.access.as_ref());
+        if exists {
+            let unread = change.withheld & SHARED_READ_BITS;
+            change.withheld = unread | unread >> 1 | unread >> 2;
+        }
     }
 }
 

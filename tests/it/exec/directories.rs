@@ -208,6 +208,21 @@ fn a_written_file_keeps_its_mode_and_gets_a_new_time() {
 }
 
 #[test]
+fn a_file_with_the_content_of_another_loses_only_readers() {
+    for [source, own, expected] in
+        [[0o644, 0o755, 0o755], [0o644, 0o664, 0o664], [0o640, 0o775, 0o770], [0o600, 0o755, 0o700]]
+    {
+        let here = project();
+        for (name, mode) in [("p/a", source), ("p/d/b", own)] {
+            fs::set_permissions(here.file(name, name), fs::Permissions::from_mode(mode)).unwrap();
+        }
+        assert_eq!(exec(&here, "--dir p::. --write", "write a new; write d/b p/a").code, 0);
+        let mode = here.path("p/d/b").metadata().unwrap().permissions().mode() & 0o777;
+        assert_eq!(mode, expected, "{source:o} to {own:o}");
+    }
+}
+
+#[test]
 fn the_time_of_a_file_changes_only_with_its_content() {
     let here = project();
     here.file("tool.wat", tool("time a"));
