@@ -101,6 +101,11 @@ fn no_call_runs_another_function_than_it_names() {
     ] {
         node.here.run(command).is_error("cannot invoke `fail`");
     }
+    node.here.run("module export shout linked.wasm").output();
+    for program in ["shout", "linked.wasm"] {
+        let ran = node.here.run(&format!("exec {program} fail"));
+        assert!(ran.code == 125 && ran.stderr.contains("it is a plugin"), "{ran:?}");
+    }
 
     client.file("token", node.here.run("token new client --permission run --save").stdout);
     let remote = format!("{} --key {} --token-file token", node.url(), node.here.public_key());

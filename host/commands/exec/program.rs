@@ -15,6 +15,7 @@ use compute_base::digest::Digest;
 use compute_base::stamp::{StampTaker, WriteStamp, keeps_stamps};
 use compute_jobs::modules::StoredModules;
 use compute_runner::batch::GuestSource;
+use compute_sandbox::library::linked_function;
 
 /// To read a smaller file costs less than the sync that its stamp needs.
 const STAMPED_BYTES_MIN: u64 = 8 << 20;
@@ -37,6 +38,7 @@ impl ProcessProgram {
         cache: &ReadsCache,
     ) -> anyhow::Result<Self> {
         if let Some(digest) = guest::find_unless_file(module, stored)? {
+            refuse_plugin(module, stored.linked_function(&digest)?.as_deref())?;
             return Ok(Self { digest, source: ProgramSource::Ready(GuestSource::Stored(digest)) });
         }
         let path = Path::new(module);
@@ -46,6 +48,7 @@ impl ProcessProgram {
         }
         let stamped = key.and_then(|_| take_stamp(path));
         let bytes = guest::read(path)?;
+        refuse_plugin(module, linked_function(&bytes))?;
         let digest = Digest::of(&bytes);
         // The path may have led to another file meanwhile.
         if let Some(key) = stamped
@@ -70,6 +73,16 @@ impl ProcessProgram {
         );
         Ok(GuestSource::Module(Binary(bytes)))
     }
+}
+
+/// A plugin has neither the arguments nor the standard error of a process.
+fn refuse_plugin(module: &OsStr, function: Option<&str>) -> anyhow::Result<()> {
+    ensure!(
+        function.is_none_or(str::is_empty),
+        "cannot execute `{0}`: it is a plugin, not a command; call it with `node run {0}`",
+        module.display()
+    );
+    Ok(())
 }
 
 fn large_file_at(path: &Path) -> Option<Metadata> {
