@@ -352,7 +352,13 @@ fn open_handlers(
     stored: &StoredModules,
 ) -> Result<HandlerStore, StorageError> {
     let handlers = HandlerStore::in_state(&directory.state());
-    let users = if config.tokens.is_empty() { NodeUsers::OwnerOnly } else { NodeUsers::WithTokens };
+    let users = if config.tokens.is_empty() {
+        NodeUsers::OwnerOnly
+    } else {
+        let key = directory.keyring().path();
+        let written = key.metadata().and_then(|file| file.modified());
+        NodeUsers::WithTokens { key_written: written.map_err(StorageError::at(&key))? }
+    };
     handlers.migrate(stored, users)?;
     Ok(handlers)
 }

@@ -6,6 +6,7 @@
 use std::fs;
 use std::io;
 use std::path::Path;
+use std::time::SystemTime;
 
 use compute_base::digest::Digest;
 use compute_base::private_file;
@@ -16,10 +17,14 @@ use compute_jobs::modules::{ModuleKey, StoredError, StoredModules};
 use super::{HandlerFiles, HandlerStore, modules_in};
 
 /// Tells whether anybody but the node's owner can have stored modules.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy)]
 pub enum NodeUsers {
     OwnerOnly,
-    WithTokens,
+    /// The node's key is older than its modules. If its file is not, then a copy has replaced the
+    /// times of all files.
+    WithTokens {
+        key_written: SystemTime,
+    },
 }
 
 impl HandlerStore {
@@ -46,9 +51,13 @@ impl HandlerStore {
             Err(StoredError::NotFound(_)) => vec![Tenant::OWNER],
             owners => owners.map_err(io::Error::other)?,
         };
-        // The only owner today may have come after another, who has left the settings behind.
-        let is_certain = users == NodeUsers::OwnerOnly && owners == [Tenant::OWNER]
-            || owners.len() == 1 && stored.has_same_adders_since(module, configured);
+        let is_certain = match users {
+            NodeUsers::OwnerOnly => owners == [Tenant::OWNER],
+            // The only owner today may have come after another, who has left the settings behind.
+            NodeUsers::WithTokens { key_written } => {
+                owners.len() == 1 && stored.has_same_adders_since(module, key_written..configured)
+            }
+        };
         let roots = former.roots()?;
         for files in owners.iter().map(|owner| self.of(owner, module)) {
             if files.settings().try_exists()? {

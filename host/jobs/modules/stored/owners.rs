@@ -1,6 +1,7 @@
 //! The owners of a stored module: its adders, and those whose names lead to it. Equal bytes are
 //! stored once, so a digest alone does not say whose module is meant.
 
+use std::ops::Range;
 use std::time::{Duration, SystemTime};
 
 use compute_base::digest::Digest;
@@ -9,9 +10,6 @@ use super::index::ModuleIndex;
 use super::{ModuleView, StoredError, StoredModules};
 use crate::job::Tenant;
 use crate::modules::{ModuleKey, ModuleName};
-
-/// Longest time between the start of an addition and the writing of its record: a compilation.
-const ADDITION_TIME_MAX: Duration = Duration::from_secs(10 * 60);
 
 impl StoredModules {
     /// Returns the one owner of a name, or all owners of a digest.
@@ -37,14 +35,12 @@ impl StoredModules {
         self.read_index(|index| index.names_by(digest, tenant).next().is_some())
     }
 
-    /// Returns true only if a module was stored before `time`, and has kept its adders since. A
-    /// record that was written long after the addition may be a copy, whose time says nothing.
-    pub fn has_same_adders_since(&self, digest: &Digest, time: SystemTime) -> bool {
+    /// Returns true only if a module was added in `period`, and has kept its adders since its end.
+    pub fn has_same_adders_since(&self, digest: &Digest, period: Range<SystemTime>) -> bool {
         let written = self.record_path(digest).metadata().and_then(|file| file.modified());
         let (Ok(written), Ok(record)) = (written, self.record(digest)) else { return false };
-        let added = Duration::from_millis(record.added_unix_ms);
-        let since_epoch = written.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        written < time && since_epoch < added + ADDITION_TIME_MAX
+        let added = SystemTime::UNIX_EPOCH + Duration::from_millis(record.added_unix_ms);
+        period.start <= added && written < period.end
     }
 }
 
