@@ -4,15 +4,30 @@ use std::time::Duration;
 
 use compute_interface::disk::of_storage;
 use compute_interface::problem::HttpProblem;
-use compute_jobs::job::{JobError, SliceError};
+use compute_jobs::job::{JobError, JobSpec, RunSettings, SliceError};
+use compute_jobs::modules::Modules;
 pub use compute_jobs::modules::{of_module, of_stored};
 use compute_runner::RunError;
+use compute_sandbox::library::OtherFunction;
 
 use crate::queue::{QueueError, RetryError, TaskStoreError};
 use crate::runs::RunsError;
 
 /// Delay until a retry while the queue is full. A task may have ended by then.
 const FULL_RETRY: Duration = Duration::from_secs(10);
+
+/// Refuses a job that names another function than its library was stored with. The first argument
+/// of a process is its own name.
+pub fn check_function(job: &JobSpec, modules: &Modules) -> Result<(), HttpProblem> {
+    let RunSettings { args, world, .. } = &job.settings;
+    let Ok(stored) = modules.store() else { return Ok(()) };
+    if args.is_empty() || world.is_process() {
+        return Ok(());
+    }
+    let own = stored.linked_function(&job.workload.digest())?.unwrap_or_default();
+    let checked = OtherFunction::check(&own, args);
+    checked.map_err(|error| HttpProblem::new(422, "other_function", error.to_string()))
+}
 
 /// Returns the response to a request whose job has too many arguments or assets.
 pub fn of_job(error: &JobError) -> HttpProblem {

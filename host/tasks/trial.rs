@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use crate::limits::CallerLimits;
-use crate::problems::of_run;
+use crate::problems::{check_function, of_run};
 use crate::recordings::{CallResult, CallSummary, HeldCalls, RecordedCall};
 use crate::service::SliceService;
 
@@ -114,6 +114,11 @@ impl BuildTrial<'_> {
         assets: &Arc<MappedTrees>,
     ) -> Result<Replay, HttpProblem> {
         let request = self.request_of(&call, assets).await?;
+        let new_job = on_module(&request, self.new).job;
+        if let Err(refusal) = check_function(&new_job, self.service.runner.modules()) {
+            let detail = format!("the new build refuses a recorded call: {}", refusal.detail());
+            return Err(HttpProblem::new(422, "other_function", detail));
+        }
         let run = async |module| {
             let ran = self.service.runner.run(on_module(&request, module)).await;
             CallResult::of(ran.as_ref()).ok_or_else(|| of_run(&ran.err().unwrap_or(RunError::Lost)))

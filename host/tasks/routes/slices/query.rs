@@ -16,7 +16,6 @@ use compute_jobs::job::{
 use compute_jobs::modules::Modules;
 use compute_proof::world_of;
 use compute_runner::policy_warning::PolicyWarning;
-use compute_sandbox::library::OtherFunction;
 use compute_sandbox::{EncodedWorld, Priority, WorldSettings};
 use serde::Deserialize;
 use tokio::task::block_in_place;
@@ -25,7 +24,7 @@ use utoipa::openapi::path::{Parameter, ParameterIn};
 
 use super::upload::FormAsset;
 use crate::limits::CallerLimits;
-use crate::problems::of_job;
+use crate::problems::{check_function, of_job};
 use crate::routes::modules::parse_key;
 use crate::routes::remedy::Remedies;
 use crate::routes::schema::ReferenceWorkloadSchema;
@@ -247,17 +246,4 @@ impl RequestHead {
         check_function(&job, &modules)?;
         Ok((job.completed(), options))
     }
-}
-
-/// Refuses a job that names another function than its library was stored with. The first argument
-/// of a process is its own name.
-fn check_function(job: &JobSpec, modules: &Modules) -> Result<(), HttpProblem> {
-    let RunSettings { args, world, .. } = &job.settings;
-    let Ok(stored) = modules.store() else { return Ok(()) };
-    if args.is_empty() || world.is_process() {
-        return Ok(());
-    }
-    let own = stored.linked_function(&job.workload.digest())?.unwrap_or_default();
-    let checked = OtherFunction::check(&own, args);
-    checked.map_err(|error| HttpProblem::new(422, "other_function", error.to_string()))
 }
