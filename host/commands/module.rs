@@ -33,7 +33,7 @@ use compute_interface::table::Heading::{Number, Text};
 use compute_interface::table::ListWriter;
 use compute_interface::terminal::note_missing_node;
 use compute_jobs::modules::commands::{
-    ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, PruneBuilds, RemoveStoredModule,
+    ListStoredModules, ListedModule, ModuleListing, ModuleRemoval, PruneBuilds,
 };
 use compute_jobs::modules::{ModuleKey, ModuleName, ModuleRecord};
 use compute_remote::{ApiPart, Session, modules as remote};
@@ -289,16 +289,16 @@ fn joined(names: &[ModuleName]) -> String {
 }
 
 fn remove(module: &ModuleKey, json: bool, session: &Session) -> anyhow::Result<ExitStatus> {
-    let api = session.api(ApiPart::Modules)?;
+    let api = session.api(ApiPart::Runs)?;
     let owners = FormerOwners::of(module, session)?;
-    let ModuleRemoval { digest, module_removed: gone } = match session.remote {
-        Some(_) => api.call(&remote::RemoveModule { module: module.clone() })?,
-        None => match api.call(&RemoveStoredModule { module: module.clone() }) {
-            Err(ApiError::Refused(problem)) if problem.code == "no_such_module" => {
-                return Err(guest::no_module(module, &session.node.modules()?));
-            }
-            removed => removed?,
-        },
+    let removal = remote::RemoveModule { module: module.clone() };
+    let ModuleRemoval { digest, module_removed: gone } = match api.call(&removal) {
+        Err(ApiError::Refused(problem))
+            if problem.code == "no_such_module" && session.remote.is_none() =>
+        {
+            return Err(guest::no_module(module, &session.node.modules()?));
+        }
+        removed => removed?,
     };
     drop(api);
     owners.remove_settings(&digest, session)?;

@@ -19,7 +19,7 @@ use compute_base::private_file::{make_directory, sync_directory_of};
 use compute_base::storage::{Reserve, StorageError, if_exists};
 use compute_interface::pools::ServicePools;
 use compute_jobs::job::{RunRequest, Tenant};
-use compute_jobs::modules::{ModuleKey, ModuleName, Modules};
+use compute_jobs::modules::{ModuleKey, ModuleName, Modules, StoredError, StoredModules};
 use compute_runner::CallRecorder;
 use futures_util::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
@@ -103,6 +103,23 @@ impl RecordingStore {
             recording.remove_files()?;
             Ok(own.by_name.remove(name).as_ref().map(Recording::summary))
         })
+    }
+
+    /// Ends the recordings of the names that a tenant no longer has.
+    pub fn stop_unnamed(
+        &self,
+        tenant: &Tenant,
+        stored: &StoredModules,
+    ) -> Result<(), StorageError> {
+        let names = self.with(tenant, |own| {
+            Ok(Vec::from_iter(own.by_name.values().map(|it| it.name().clone())))
+        })?;
+        for name in names {
+            if let Err(StoredError::NotFound(_)) = stored.find(&ModuleKey::Name(name.clone())) {
+                self.stop(tenant, name.bare())?;
+            }
+        }
+        Ok(())
     }
 
     pub fn show(&self, tenant: &Tenant, name: &str) -> Result<Option<RecordingBody>, StorageError> {

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use tokio::task::block_in_place;
 use utoipa::{IntoParams, ToSchema};
 
-use super::names::{ModuleKey, ModuleName};
+use super::names::ModuleName;
 use super::{
     Listed, ModuleRecord, Modules, ModulesError, NameClaim, NameMove, Page, StoredError,
     StoredModules, of_module,
@@ -71,7 +71,12 @@ impl StoreModule {
             }
             Err(error) => return Err(error),
         };
-        let record = ModuleRecord::new(admitted.wasm().len() as u64, now_ms, self.added_by);
+        // All tokens see a module of the node's owner, and a private name means only one of them.
+        let added_by = match self.name.as_ref().and_then(ModuleName::token) {
+            Some(token) => format!("token {token}"),
+            None => self.added_by,
+        };
+        let record = ModuleRecord::new(admitted.wasm().len() as u64, now_ms, added_by);
         let claim = self.name.as_ref().map(|name| NameClaim { name, takes_over: true });
         let addition = modules.add(&admitted, claim, &record)?;
         let missing = modules.confinement().map(Confinement::missing).unwrap_or_default();
@@ -85,12 +90,6 @@ impl StoreModule {
     }
 }
 
-/// Removes a name, and the module with its last name. A digest removes the module and all names.
-#[derive(Serialize, Deserialize)]
-pub struct RemoveStoredModule {
-    pub module: ModuleKey,
-}
-
 /// Result of a removal.
 #[derive(Serialize, Deserialize, ToSchema)]
 #[schema(as = RemovedModule)]
@@ -99,25 +98,6 @@ pub struct ModuleRemoval {
     pub digest: Digest,
     /// True if the module itself was removed, and not only a name.
     pub module_removed: bool,
-}
-
-impl Operation for RemoveStoredModule {
-    type Answer = ModuleRemoval;
-    const METHOD: Method = Method::DELETE;
-    const FIELDS: FieldLocation = FieldLocation::Body;
-    const PATH: &str = StoreModule::PATH;
-}
-
-impl RemoveStoredModule {
-    fn execute(&self, modules: &Modules) -> Result<ModuleRemoval, StoredError> {
-        let stored = modules.store()?;
-        let digest = stored.find(&self.module)?;
-        let module_removed = stored.remove(&self.module, None)?;
-        if module_removed {
-            modules.remove_code(&digest);
-        }
-        Ok(ModuleRemoval { digest, module_removed })
-    }
 }
 
 /// Removes the builds of a tenant that have none of its names, except the latest.
@@ -204,7 +184,7 @@ impl ListStoredModules {
 
 pub fn owner_routes(modules: Arc<Modules>) -> Router {
     Router::new()
-        .at(StoreModule::PATH, post(store).delete(remove).get(page))
+        .at(StoreModule::PATH, post(store).get(page))
         .at(RollBackStoredName::PATH, post(roll_back))
         .with_state(modules)
 }
@@ -232,13 +212,6 @@ async fn store(
 ) -> Result<Json<<StoreModule as Operation>::Answer>, HttpProblem> {
     let answer = block_in_place(|| addition.execute(&modules, system_clock()));
     answer.map(Json).map_err(|error| of_module(&error))
-}
-
-async fn remove(
-    State(modules): State<Arc<Modules>>,
-    Json(removal): Json<RemoveStoredModule>,
-) -> Result<Json<ModuleRemoval>, HttpProblem> {
-    Ok(Json(block_in_place(|| removal.execute(&modules))?))
 }
 
 async fn page(

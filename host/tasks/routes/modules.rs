@@ -203,7 +203,11 @@ pub async fn remove(
         let view = service.modules_of(&caller)?;
         let (key, digest) = view.resolve(&key)?;
         let by = (!caller.may(Permission::Admin)).then(|| tenant_of(&caller.name()));
+        let owners = view.stored.owners(&key)?;
         let module_removed = view.stored.remove(&key, by.as_ref())?;
+        for owner in &owners {
+            service.recordings.stop_unnamed(owner, view.stored)?;
+        }
         if module_removed {
             service.runner.modules().remove_code(&digest);
         }

@@ -166,7 +166,7 @@ async fn on_recording<T: Send + 'static>(
     pools.on_disk(&tenant, find).await?
 }
 
-/// A recording outlasts its name, so that its owner can still read and end it.
+/// A token can still read and end its recording after another has taken the name over.
 fn owner_of(
     service: &SliceService,
     caller: &Caller,

@@ -186,10 +186,12 @@ fn a_private_name_that_the_owner_sets_is_its_tokens() {
     shared.upload(OWNER, "shop@bob", 0);
     shared.configure("shop@alice", "first");
     assert_eq!(shared.call("alice", "shop"), Some(response_with("first")));
-    assert_eq!([shared.call("bob", "shop"), shared.call(OWNER, &digest)], [None, None]);
-    // The settings are all that a later token of this name would get.
+    assert_eq!(shared.call("bob", "shop"), None);
+    assert_eq!(shared.send(OWNER, &format!("GET /v1/modules/{digest}"), "").status(), 404);
+    // A later token of this name would get the module and its settings.
     shared.configure("shop@bob", "second");
     shared.node.here.run("token forget bob").output();
+    shared.upload(OWNER, "shop@bob", 0);
     shared.configure("shop@bob", "third");
     shared.node.here.run("token new bob --permission run").is_error("1 handler configuration");
 }
@@ -252,4 +254,18 @@ fn the_settings_of_0_7_0_go_only_to_a_certain_owner() {
     assert!(is_stored(&here, "KEY=both") && is_stored(&here, "file both"));
     here.run("token forget bob").output();
     assert!(!is_stored(&here, "KEY=both") && !is_stored(&here, "file both"));
+}
+
+#[test]
+fn a_copy_with_new_times_assigns_no_settings_of_0_7_0() {
+    let shared = SharedNode::start("");
+    let here = shared.node.here.clone();
+    let settings = configure_as_0_7_0(&here, &shared.upload("alice", "left", 0), "left");
+    shared.upload("bob", "left", 0);
+    assert_eq!(shared.send("alice", "DELETE /v1/modules/left", "").status(), 200);
+    // `cp -r` writes each file again, and may come to the settings last.
+    for file in [File::open(here.path("node-data/state/node.key")).unwrap(), settings] {
+        file.set_modified(SystemTime::now()).unwrap();
+    }
+    shared.restart().is_unassigned("bob", "left");
 }

@@ -163,6 +163,40 @@ fn the_owner_tries_a_build_without_a_server() {
 }
 
 #[test]
+fn a_new_build_must_have_the_function_that_a_call_names() {
+    let node = TestNode::start();
+    let acme = Customer::new(&node, "acme");
+    let plugin = include_str!("../../../vectors/link-library.wat");
+    acme.send("POST /v1/modules?name=discount&invoke=shout", plugin);
+    acme.send(&format!("PUT {RECORDING}"), "");
+    assert_eq!(acme.call("discount&arg=shout", "a"), "A");
+    let renamed = plugin.replace("\"shout\"", "\"yell\"");
+    let tried = acme.send("POST /v1/modules?name=discount&invoke=yell&if_equal=true", &renamed);
+    tried.is_error(422, "other_function");
+    assert_eq!(acme.call("discount&arg=shout", "b"), "B");
+}
+
+#[test]
+fn a_recording_ends_with_its_name() {
+    let node = TestNode::start();
+    let acme = Customer::new(&node, "acme");
+    let removals: [&dyn Fn() -> String; 3] = [
+        &|| acme.module("remove discount").output(),
+        &|| acme.module(&format!("remove {}", acme.build_of("discount"))).output(),
+        &|| node.here.run("module remove discount@acme").output(),
+    ];
+    for remove in removals {
+        acme.record(&discount("", 1), 9);
+        acme.call("discount", "private");
+        acme.upload("other", &discount("", 2));
+        acme.module("remove other").output();
+        assert_eq!(acme.recorded(), ["private"]);
+        remove();
+        acme.send(&format!("GET {RECORDING}"), "").is_error(404, "no_recorded_calls");
+    }
+}
+
+#[test]
 fn a_replay_is_billed_as_a_run() {
     let node = TestNode::with_config("[market]\nunit = 'EUR'\nprices.default = { run = '1' }\n");
     let acme = Customer::new(&node, "acme --account acme");
