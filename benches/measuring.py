@@ -10,6 +10,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -104,7 +105,10 @@ def cpu_ms_of_servers() -> float:
         times = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[11:15]
         return sum(map(int, times)) + sum(map(ticks, children(pid)))
 
-    return 1000 * sum(map(ticks, children())) / os.sysconf("SC_CLK_TCK")
+    while True:
+        # The time of a process that ends moves to its parent, so the count starts again.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            return 1000 * sum(map(ticks, children())) / os.sysconf("SC_CLK_TCK")
 
 
 def timed(*command: object, stdin: bytes = b"") -> Timed:
