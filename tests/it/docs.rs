@@ -92,11 +92,11 @@ fn each_file_has_the_version_of_the_program() {
 }
 
 /// Runs a block with `here` in place of `target/`, because a node does not overwrite files that
-/// another node wrote.
+/// another node wrote. The caller has required each target that `rustup` would download.
 fn run_block(commands: &str, here: &Workplace) -> Ran {
     let target = here.path("").display().to_string();
     let script = format!(
-        "node() {{ \"$NODE\" \"$@\"; }}\n{}",
+        "node() {{ \"$NODE\" \"$@\"; }}\nrustup() {{ :; }}\n{}",
         without_cargo(commands).replace("target/", &target)
     );
     let mut shell = shell("sh");
