@@ -33,6 +33,8 @@ pub struct GuestChange<'a> {
     pub below: PathBuf,
     pub before: Option<TreeEntry<'a>>,
     pub after: Option<TreeEntry<'a>>,
+    /// Whether the file has moved to a path whose change is dropped.
+    pub is_moved_to_discarded: bool,
 }
 
 /// The entries of an output.
@@ -132,7 +134,7 @@ impl<'a> LastEntries<'_, 'a> {
         discarded: &ExcludePatterns,
     ) -> anyhow::Result<Vec<GuestChange<'a>>> {
         let gone = first.keys().map(PathBuf::as_path).filter(|path| self.changes(path));
-        let mut changes = Vec::new();
+        let (mut changes, mut dropped) = (Vec::new(), Vec::new());
         for path in BTreeSet::from_iter(gone.chain(self.0.keys().copied())) {
             let before = first.get(path).cloned();
             let after = self.0.get(path).cloned().flatten();
@@ -140,13 +142,33 @@ impl<'a> LastEntries<'_, 'a> {
                 let outside = || format!("the guest has changed `/{}`", path.display());
                 let found = project.mount_of(path).filter(|(it, _)| !it.directory.is_read_only);
                 let (mount, below) = found.with_context(outside)?;
-                let change = GuestChange { mount, below: below.to_owned(), before, after };
-                if !is_matched(discarded, below, change.is_of_directory()) {
+                let (below, is_moved_to_discarded) = (below.to_owned(), false);
+                let change = GuestChange { mount, below, before, after, is_moved_to_discarded };
+                if is_matched(discarded, &change.below, change.is_of_directory()) {
+                    dropped.push(change);
+                } else {
                     changes.push(change);
                 }
             }
         }
+        mark_moves_to(&dropped, &mut changes);
         Ok(changes)
+    }
+}
+
+/// Marks each removed file whose content only a dropped change has.
+fn mark_moves_to<'a>(dropped: &[GuestChange<'a>], changes: &mut [GuestChange<'a>]) {
+    let content = |entry: &Option<TreeEntry<'a>>| match entry {
+        Some(TreeEntry::File(bytes)) if !bytes.is_empty() => Some(*bytes),
+        _ => None,
+    };
+    let mut lost: BTreeSet<_> = dropped.iter().filter_map(|it| content(&it.after)).collect();
+    for kept in changes.iter().filter_map(|it| content(&it.after)) {
+        lost.remove(kept);
+    }
+    for removal in changes.iter_mut().filter(|it| it.after.is_none()) {
+        removal.is_moved_to_discarded =
+            content(&removal.before).is_some_and(|it| lost.contains(it));
     }
 }
 

@@ -186,7 +186,7 @@ impl FinishedExec<'_> {
         add(self.proof.outcome().to_string().as_bytes());
         add(&streams.output);
         add(&streams.error);
-        for GuestChange { mount, below, before, after } in self.changes {
+        for GuestChange { mount, below, before, after, .. } in self.changes {
             add(mount.real.join(below).as_os_str().as_bytes());
             for side in [before, after] {
                 let (kind, content): (&[u8], &[u8]) = match side {

@@ -224,10 +224,13 @@ fn objection(
     hidden: &ExcludePatterns,
     project: &Project,
 ) -> Option<String> {
-    let GuestChange { mount, below, before, after } = change;
+    let GuestChange { mount, below, before, after, is_moved_to_discarded } = change;
     let is_directory = change.is_of_directory();
     if [before, after].into_iter().flatten().any(|entry| matches!(entry, TreeEntry::Link(_))) {
         return Some("a link is never written, replaced or removed; do that yourself".into());
+    }
+    if *is_moved_to_discarded {
+        return Some("it has moved to a path that --discard drops; narrow that pattern".into());
     }
     if *below == Path::new("") {
         return Some("a directory of --dir stays; give --dir the one above it".into());

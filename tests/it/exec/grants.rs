@@ -121,6 +121,21 @@ fn a_refused_write_advises_the_discard_that_works() {
 }
 
 #[test]
+fn a_file_is_not_removed_by_a_move_to_a_discarded_path() {
+    for (steps, kept) in [
+        ("rename a a.bak", None),
+        ("rename a a.bak; write a new", Some(("p/a", "new"))),
+        ("rename a b; write b.bak <a>", Some(("p/b", "<a>"))),
+    ] {
+        let here = project();
+        let ran = exec(&here, "--dir p::. --write --discard *.bak", steps);
+        assert_eq!(ran.code, if kept.is_some() { 0 } else { 125 }, "{steps}: {ran:?}");
+        let (path, text) = kept.unwrap_or(("p/a", "<a>"));
+        assert_eq!(fs::read_to_string(here.path(path)).unwrap(), text);
+    }
+}
+
+#[test]
 fn check_fails_if_anything_would_change() {
     let here = project();
     for (steps, code) in
