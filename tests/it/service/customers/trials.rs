@@ -188,7 +188,7 @@ fn a_recording_ends_with_its_name() {
     for remove in removals {
         acme.record(&discount("", 1), 9);
         acme.call("discount", "private");
-        acme.upload("other", &discount("", 2));
+        acme.upload("other", discount("", 2));
         acme.module("remove other").output();
         assert_eq!(acme.recorded(), ["private"]);
         remove();
