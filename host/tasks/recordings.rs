@@ -105,7 +105,7 @@ impl RecordingStore {
         })
     }
 
-    /// Ends the recordings of the names that a tenant no longer has.
+    /// Ends each recording of a tenant whose name is not in the store.
     pub fn stop_unnamed(
         &self,
         tenant: &Tenant,
