@@ -95,6 +95,16 @@ fn a_token_sees_and_restores_only_its_own_builds() {
 }
 
 #[test]
+fn the_owner_restores_a_build_of_a_token_only_by_digest() {
+    let tenants = Tenants::new(false);
+    let (of_alice, here) = (tenants.add(ALICE, "app", &returning(1)), &tenants.node.here);
+    here.file("app.wat", returning(2));
+    assert_eq!(here.run("module upload app.wat").code, 0);
+    here.run("module rollback app").is_error("no such earlier build");
+    assert_eq!(here.run(&format!("module rollback app {of_alice}")).code, 0);
+}
+
+#[test]
 fn the_filter_hides_a_name_from_before_the_isolation() {
     let mut tenants = Tenants::new(false);
     tenants.add(ALICE, "app", COPY);

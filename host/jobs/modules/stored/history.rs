@@ -76,9 +76,9 @@ impl StoredModules {
         Ok(builds)
     }
 
-    /// Moves a name to a stored module, by default to its latest earlier build. The name keeps its
-    /// owner, and a token's name leads only to a module of that token. Returns `None` if there is
-    /// no such module.
+    /// Moves a name to a stored module, by default to the latest earlier build of its owner. The
+    /// name keeps its owner, and a token's name leads only to a module of that token. Returns
+    /// `None` if there is no such module.
     pub fn roll_back(
         &self,
         claim: NameClaim<'_>,
@@ -94,7 +94,7 @@ impl StoredModules {
             let owner =
                 named.by.map_or_else(|| self.record(&named.digest).map(|it| it.added_by), Ok)?;
             let adder = Some(&*owner).filter(|owner| tenant_of(owner) != Tenant::OWNER);
-            let latest = self.earlier_builds(&key, adder)?.first().map(|build| build.digest);
+            let latest = self.earlier_builds(&key, Some(&owner))?.first().map(|build| build.digest);
             let is_allowed = |digest: &Digest| {
                 let record = index.module(digest).and_then(|module| module.record.as_ref());
                 record.is_some_and(|record| adder.is_none_or(|adder| record.is_added_by(adder)))
