@@ -20,9 +20,26 @@ pub const DATABASE: usize = 0;
 /// The first program that opens the database builds this file again, so it has no data.
 pub const SHARED_INDEX: usize = 3;
 
+/// The beginnings of a write-ahead log and of a hot journal. SQLite ignores any other journal.
+const LIVE_JOURNALS: [&[u8; 3]; 2] = [b"\x37\x7f\x06", b"\xd9\xd5\x05"];
+
 pub fn is_database(path: &Path) -> bool {
-    let mut head = [0; SQLITE.len()];
-    open(path).and_then(|mut file| file.read_exact(&mut head)).is_ok() && head == *SQLITE
+    head_of(path) == Some(*SQLITE)
+}
+
+/// Returns the journal without which the database at `path` lacks transactions or is corrupt.
+pub fn live_journal_of(path: &Path) -> Option<PathBuf> {
+    if !is_database(path) {
+        return None;
+    }
+    let is_live = |file: &PathBuf| head_of(file).is_some_and(|it| LIVE_JOURNALS.contains(&&it));
+    files_of(path).into_iter().find(is_live)
+}
+
+fn head_of<const BYTES: usize>(path: &Path) -> Option<[u8; BYTES]> {
+    let mut head = [0; BYTES];
+    open(path).ok()?.read_exact(&mut head).ok()?;
+    Some(head)
 }
 
 /// Returns the path of each slot.

@@ -1,12 +1,14 @@
 //! The bundles that `courier send` reads: files, folders or standard input.
 
-use std::collections::HashMap;
+use std::cell::LazyCell;
+use std::collections::{HashMap, HashSet};
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
+use compute_folders::databases::live_journal_of;
 use compute_interface::event_stream::FollowingFile;
 
 use super::CourierNode;
@@ -70,6 +72,27 @@ pub fn check_names(sources: &[BundleSource]) -> anyhow::Result<()> {
                 one of them alone with --name",
                 other.display(),
                 path.display()
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Refuses an SQLite database that would arrive without its journal.
+pub fn check_journals(sources: &[BundleSource]) -> anyhow::Result<()> {
+    let files = || sources.iter().filter(|it| it.is_file()).map(|it| &it.path);
+    let sent: LazyCell<HashSet<_>, _> =
+        LazyCell::new(|| files().flat_map(fs::canonicalize).collect());
+    for path in files() {
+        // SQLite keeps the journals beside the target of a link.
+        let target = if path.is_symlink() { &path.canonicalize()? } else { path };
+        if let Some(journal) = live_journal_of(target) {
+            ensure!(
+                sent.contains(&journal.canonicalize()?),
+                "the SQLite database `{}` is incomplete without `{}`; send its folder, or a \
+                snapshot of `VACUUM INTO`",
+                path.display(),
+                journal.display()
             );
         }
     }

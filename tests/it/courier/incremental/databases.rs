@@ -111,6 +111,41 @@ fn the_sender_learns_of_content_that_is_lost_during_a_wait() {
     pair.is_equal("field", COPY);
 }
 
+/// Python's writer ends without closing the database, as after a crash.
+#[test]
+fn a_single_database_is_refused_without_a_journal_that_counts() {
+    if !require("python3") {
+        return;
+    }
+    let rows = "insert into t values (zeroblob(1e6))";
+    for (mode, statements, journal) in [
+        ("wal", rows, Some("db-wal")),
+        ("wal", "pragma wal_checkpoint(truncate)", None),
+        ("delete", &format!("pragma cache_size = 1; begin; {rows}"), Some("db-journal")),
+        ("persist", rows, None),
+    ] {
+        let pair = FolderPair::new("");
+        pair.write("db", "");
+        let mut python = Command::new("python3");
+        let writer = "import os, sqlite3, sys
+database = sqlite3.connect('field/db')
+database.executescript(sys.argv[1])
+os._exit(0)";
+        let script = format!("pragma journal_mode = {mode}; create table t (a); {statements}");
+        python.args(["-c", writer, &script]).current_dir(pair.alice.here.path(""));
+        Ran::of(python).output();
+        symlink("field/db", pair.alice.here.path("link")).unwrap();
+        for path in ["field/db", "link"] {
+            let ran = pair.alice.run(&format!("send {path}"));
+            assert_eq!(ran.code == 0, journal.is_none(), "{script}: {ran:?}");
+            assert!(ran.stderr.contains(journal.unwrap_or_default()), "{script}: {ran:?}");
+        }
+        if let Some(journal) = journal {
+            pair.alice.succeeds(&format!("send --files field/db field/{journal}"));
+        }
+    }
+}
+
 #[test]
 fn a_database_that_is_sent_whole_meets_no_former_journal() {
     let pair = FolderPair::new("");
