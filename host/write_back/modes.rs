@@ -30,6 +30,16 @@ enum MoveClue<'a> {
     Content(Digest),
     Name(&'a str),
     Prefix(Vec<u8>),
+    /// Both begin with `#!`.
+    Script,
+}
+
+impl<'a> MoveClue<'a> {
+    /// Returns the clues that outlast any edit, the strongest first.
+    fn despite_edits(path: &'a str, prefix: &[u8]) -> impl Iterator<Item = Self> + use<'a> {
+        let script = prefix.starts_with(b"#!").then_some(Self::Script);
+        [Self::Name(name_of(path))].into_iter().chain(script)
+    }
 }
 
 /// The paths that share a clue, with their common permissions.
@@ -125,7 +135,8 @@ impl TargetHandles<'_> {
             {
                 all.add(path, change.former_access.clone());
                 let prefix = self.prefix_of(change.before, new);
-                for clue in [MoveClue::Name(name_of(path)), MoveClue::Prefix(prefix)] {
+                for clue in MoveClue::despite_edits(path, &prefix).chain([MoveClue::Prefix(prefix)])
+                {
                     sources.entry(clue).or_default().add(path, change.former_access.clone());
                 }
             }
@@ -134,7 +145,8 @@ impl TargetHandles<'_> {
             let Some(change) = plan.changes.get_mut(path) else { continue };
             let prefix = self.prefix_of(change.after, new);
             let prefixes = prefixes_of(&prefix).map(|it| MoveClue::Prefix(it.into()));
-            match prefixes.chain([MoveClue::Name(name_of(path))]).find_map(|it| sources.get(&it)) {
+            let mut clues = prefixes.chain(MoveClue::despite_edits(path, &prefix));
+            match clues.find_map(|it| sources.get(&it)) {
                 Some(found) => {
                     found.suggest_to(change);
                     moves.insert((found.paths[0].to_owned(), path.clone()));

@@ -208,6 +208,19 @@ fn a_written_file_keeps_its_mode_and_gets_a_new_time() {
 }
 
 #[test]
+fn a_renamed_and_rewritten_script_stays_executable() {
+    for (text, is_executable) in [("#!/bin/bash", true), ("notes", false)] {
+        let here = project();
+        let script = here.file("p/run", "#!/bin/sh\n");
+        fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
+        let steps = format!("rename run start; write start {text}");
+        assert_eq!(exec(&here, "--dir p::. --write", &steps).code, 0);
+        let mode = here.path("p/start").metadata().unwrap().permissions().mode();
+        assert_eq!(mode & 0o100 != 0, is_executable, "{text}");
+    }
+}
+
+#[test]
 fn a_file_with_the_content_of_another_loses_only_readers() {
     for [source, own, expected] in
         [[0o644, 0o755, 0o755], [0o644, 0o664, 0o664], [0o640, 0o775, 0o770], [0o600, 0o755, 0o700]]
