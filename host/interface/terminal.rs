@@ -88,12 +88,14 @@ pub async fn interrupted() {
     }
 }
 
-/// Calls `action` on another thread at the next such signal, which no longer ends the process.
+/// Calls `action` on another thread at the next such signal, which no longer ends the process. From
+/// now on, a closed terminal counts as SIGTERM.
 pub fn on_interrupt(action: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     // The first poll installs the handlers.
     let mut signal = Box::pin(maybe_done(interrupted()));
     runtime.block_on(poll_immediate(&mut signal));
+    forward_hangup();
     let wait = move || {
         runtime.block_on(signal);
         action();
@@ -101,10 +103,18 @@ pub fn on_interrupt(action: impl FnOnce() + Send + 'static) -> io::Result<()> {
     std::thread::Builder::new().spawn(wait).map(drop)
 }
 
-/// Lets the process go on when its terminal is closed.
-pub fn ignore_hangup() {
-    // SAFETY: no handler is installed.
-    unsafe { libc::signal(libc::SIGHUP, libc::SIG_IGN) };
+/// Turns SIGHUP into SIGTERM, unless it is ignored, as under `nohup`.
+fn forward_hangup() {
+    extern "C" fn terminate(_: libc::c_int) {
+        // SAFETY: the function is async-signal-safe.
+        unsafe { libc::raise(libc::SIGTERM) };
+    }
+    // SAFETY: the handler is async-signal-safe.
+    unsafe {
+        if libc::signal(libc::SIGHUP, libc::SIG_IGN) != libc::SIG_IGN {
+            libc::signal(libc::SIGHUP, terminate as *const () as libc::sighandler_t);
+        }
+    }
 }
 
 /// Returns true if the reader of our output has closed the pipe.

@@ -19,7 +19,6 @@ use compute_base::time::system_clock;
 use compute_files::inputs::is_hidden;
 use compute_files::project::Project;
 use compute_interface::exclude::{ExcludePatterns, is_system_file};
-use compute_interface::terminal::ignore_hangup;
 use compute_sandbox::examine::UNKEPT_FILES;
 use compute_view::session::StepFile;
 use compute_write_back::{
@@ -118,7 +117,6 @@ impl<'a> CheckedChanges<'a> {
         let turn = records.turn()?;
         // The exit code must tell what was written.
         std::mem::forget(interrupts::delay());
-        ignore_hangup();
         let missed = match turn.write(&target, plan, &view, &contents)? {
             Err(_) if interrupts::is_raised() => return Ok(ExitStatus::Interrupted),
             written => written.map_err(refused)?,

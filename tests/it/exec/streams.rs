@@ -152,12 +152,14 @@ fn a_closed_pipe_and_a_signal_end_a_guest_that_runs() {
     Ran::from(child.wait_with_output().unwrap()).is(141, "", "");
 
     for steps in ["out begun; spin", "out begun; copy"] {
-        let mut child = start(&here, "--gas 9e15", steps);
-        let _open = child.stdin.take();
-        expect_output(&mut child, "begun");
-        kill_process(Pid::from_child(&child), Signal::INT).unwrap();
-        Ran::from(child.wait_with_output().unwrap()).is(130, "", "");
-        assert_eq!(here.path("temporary").read_dir().unwrap().count(), 0);
+        for signal in [Signal::INT, Signal::HUP] {
+            let mut child = start(&here, "--gas 9e15", steps);
+            let _open = child.stdin.take();
+            expect_output(&mut child, "begun");
+            kill_process(Pid::from_child(&child), signal).unwrap();
+            Ran::from(child.wait_with_output().unwrap()).is(130, "", "");
+            assert_eq!(here.path("temporary").read_dir().unwrap().count(), 0);
+        }
     }
 }
 
