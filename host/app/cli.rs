@@ -83,7 +83,7 @@ struct Cli {
 enum NodeCommand {
     #[command(flatten)]
     Short(ComputeCommand),
-    /// Run a program as a tool, on a private copy of your files
+    /// Run a program as a tool, on a private view of your files
     #[command(after_help = EXEC_EXAMPLES)]
     Exec(Deferred<Box<ExecArgs>>),
     /// An optional word before each of these commands

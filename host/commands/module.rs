@@ -83,8 +83,8 @@ pub enum ModuleCommand {
     Rollback {
         /// The name of a stored module
         name: ModuleName,
-        /// A stored module [default: the build that had the name last; a second rollback undoes
-        /// the first]
+        /// A stored module [default: the build of the name's owner that had the name last; a second
+        /// rollback undoes the first]
         digest: Option<Digest>,
     },
     /// Set the files, the variables and the clock of a handler; without options, remove them

@@ -49,7 +49,7 @@ pub struct ProofArgs {
     #[command(flatten)]
     pub filter: InputFilter,
     /// A directory that `node exec` had for the proof, as it was then; may be repeated
-    #[arg(long = "dir", value_name = "HOST[::GUEST]", conflicts_with = "root")]
+    #[arg(long = "dir", value_name = "HOST[::GUEST[::ro]]", conflicts_with = "root")]
     #[arg(value_parser = OsStringValueParser::new().try_map(GuestDirectory::parse))]
     pub directories: Vec<GuestDirectory>,
     /// The required signer: a public key, the name of a trusted key, or `self` for this node

@@ -43,6 +43,8 @@ const LEAVE_AFTER: Duration = Duration::from_secs(1);
 /// Files that run here for an estimate of the cost.
 const SAMPLE_FILES: usize = 3;
 
+const NO_ESTIMATE: &str = "cannot estimate the cost, for which a sample must run on this machine";
+
 /// Longest asset within a command to the running node.
 const INLINE_BYTES_MAX: usize = 32 << 20;
 
@@ -189,7 +191,7 @@ fn sample(
         let files = vec![files[(2 * index + 1) * files.len() / (2 * count)].1.clone()];
         let mut one = BatchRequest::new(request.job.clone(), files);
         (one.wanted, one.options.no_cache) = (WantedParts::PROOF, request.options.no_cache);
-        let answer = runtime.block_on(run_one(&client, one)).context("cannot estimate the cost")?;
+        let answer = runtime.block_on(run_one(&client, one)).context(NO_ESTIMATE)?;
         claims.push(answer.result.proof.claim().clone());
     }
     let bytes = files.iter().map(|(bytes, _)| bytes).sum();
@@ -227,7 +229,7 @@ pub fn with_client(
     let jobs = args.jobs.map(|jobs| jobs as usize);
     let Some(order) = &session.remote else { return with_local_client(session, jobs, work) };
     let sample = order.needs_sample().then(|| with_local_client(session, None, sample));
-    let sample = match sample.transpose().context("cannot estimate the cost")? {
+    let sample = match sample.transpose().context(NO_ESTIMATE)? {
         Some(None) => return Ok(None),
         sample => sample.flatten(),
     };

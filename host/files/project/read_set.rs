@@ -31,7 +31,7 @@ pub struct ReadSet {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "`{}` differs from what the run has observed; give the same --dir and --exclude, with the \
-    files as they were then",
+    files as they were then, and exclude newer ones, such as the results of --out",
     path.display()
 )]
 pub struct ChangedTree {
