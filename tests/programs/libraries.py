@@ -181,5 +181,6 @@ if __name__ == "__main__":
     require("node", "cwebp")
     usual = [count_vowels, settings, typst, dprint, webp, xxhash, graphviz, cargo_fuzz, constructors]
     with node_under_test() as tested:
+        tested.output("--version")
         for test in [native_libfuzzer, c_target, go_plugin] if sys.argv[4:] == ["more"] else usual:
             test(tested)
