@@ -21,19 +21,30 @@ pub const DATABASE: usize = 0;
 pub const SHARED_INDEX: usize = 3;
 
 /// The beginnings of a write-ahead log and of a hot journal. SQLite ignores any other journal.
-const LIVE_JOURNALS: [&[u8; 3]; 2] = [b"\x37\x7f\x06", b"\xd9\xd5\x05"];
+const LIVE_JOURNALS: [[u8; 3]; 2] = [[0x37, 0x7f, 0x06], [0xd9, 0xd5, 0x05]];
+
+/// A database lacks transactions or is corrupt without its live journal of the same moment.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the SQLite journal `{}` and its database are valid only together; send a snapshot of \
+    `VACUUM INTO`, or their folder with both",
+    .0.display()
+)]
+pub struct SplitDatabase(PathBuf);
 
 pub fn is_database(path: &Path) -> bool {
     head_of(path) == Some(*SQLITE)
 }
 
-/// Returns the journal without which the database at `path` lacks transactions or is corrupt.
-pub fn live_journal_of(path: &Path) -> Option<PathBuf> {
-    if !is_database(path) {
-        return None;
-    }
-    let is_live = |file: &PathBuf| head_of(file).is_some_and(|it| LIVE_JOURNALS.contains(&&it));
-    files_of(path).into_iter().find(is_live)
+pub fn is_live_journal(path: &Path) -> bool {
+    let is_live = || head_of(path).is_some_and(|head| LIVE_JOURNALS.contains(&head));
+    database_of(path).is_some_and(|(database, _)| is_live() && is_database(database))
+}
+
+/// Refuses a file that is or has a live journal, unless that journal `travels` with its database.
+pub fn check_unit(path: &Path, travels: impl Fn(&Path) -> bool) -> Result<(), SplitDatabase> {
+    let split = files_of(path).into_iter().find(|it| is_live_journal(it) && !travels(it));
+    split.map_or(Ok(()), |journal| Err(SplitDatabase(journal)))
 }
 
 fn head_of<const BYTES: usize>(path: &Path) -> Option<[u8; BYTES]> {

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use compute_base::stamp::{ChangedWhileRead, GROWTH_PAUSE, WriteStamp};
+use compute_folders::databases::{check_unit, database_of};
 use compute_folders::rules::{UNKNOWN_KIND, check_target};
 use tar::{Builder, EntryType, Header};
 
@@ -167,8 +168,8 @@ impl Packer<'_> {
     }
 
     /// Returns the names in a folder that are to be packed, sorted.
-    fn names_in(&mut self, from: &Path, path: &Path) -> io::Result<Vec<OsString>> {
-        let mut names = Vec::new();
+    fn names_in(&mut self, from: &Path, path: &Path) -> anyhow::Result<Vec<OsString>> {
+        let (mut names, mut excluded) = (Vec::new(), Vec::new());
         for entry in fs::read_dir(from)? {
             let entry = entry?;
             let name = entry.file_name();
@@ -176,12 +177,20 @@ impl Packer<'_> {
             if is_system_file(&entry.path())
                 || self.folder.patterns.excludes(&path.join(&name), is_folder)
             {
-                self.excluded += 1;
+                excluded.push(name);
             } else {
                 names.push(name);
             }
         }
         names.sort();
+        self.excluded += excluded.len() as u64;
+        let is_packed =
+            |it: &Path| names.binary_search(&it.file_name().unwrap_or_default().into()).is_ok();
+        for (database, _) in excluded.iter().filter_map(|name| database_of(name.as_ref())) {
+            if is_packed(database) {
+                check_unit(&from.join(database), is_packed)?;
+            }
+        }
         Ok(names)
     }
 }

@@ -17,9 +17,7 @@ use tokio::io::AsyncReadExt as _;
 use super::report::{NotSent, SendReport};
 use super::seal::{Seal, check_word_after_seal};
 use super::sender::sender_in;
-use super::source::{
-    BundleSource, SourceReading, cannot_read, check_journals, check_names, folders_of, is_stdin,
-};
+use super::source::{BundleSource, SourceReading, cannot_read, check_names, folders_of, is_stdin};
 use super::{CourierNode, NO_REPLY, remote};
 use crate::args::{AcceptRequest, CourierCommand, FollowingBundle, SendArguments};
 use crate::base::node_files::NodeFiles;
@@ -48,7 +46,6 @@ pub fn send(
         sources.push(source.with_context(|| cannot_read(path))?);
     }
     check_names(&sources)?;
-    check_journals(&sources)?;
     patterns.check_unmatched(&folders_of(&sources))?;
     let is_file = |it: &&BundleSource| !it.name.as_ref().is_some_and(BundleName::is_folder);
     if let Some(file) = sources.iter().find(is_file).filter(|_| arguments.incremental) {

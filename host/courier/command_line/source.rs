@@ -1,14 +1,13 @@
 //! The bundles that `courier send` reads: files, folders or standard input.
 
-use std::cell::LazyCell;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
-use compute_folders::databases::live_journal_of;
+use compute_folders::databases::check_unit;
 use compute_interface::event_stream::FollowingFile;
 
 use super::CourierNode;
@@ -78,27 +77,6 @@ pub fn check_names(sources: &[BundleSource]) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Refuses an SQLite database that would arrive without its journal.
-pub fn check_journals(sources: &[BundleSource]) -> anyhow::Result<()> {
-    let files = || sources.iter().filter(|it| it.is_file()).map(|it| &it.path);
-    let sent: LazyCell<HashSet<_>, _> =
-        LazyCell::new(|| files().flat_map(fs::canonicalize).collect());
-    for path in files() {
-        // SQLite keeps the journals beside the target of a link.
-        let target = if path.is_symlink() { &path.canonicalize()? } else { path };
-        if let Some(journal) = live_journal_of(target) {
-            ensure!(
-                sent.contains(&journal.canonicalize()?),
-                "the SQLite database `{}` is incomplete without `{}`; send its folder, or a \
-                snapshot of `VACUUM INTO`",
-                path.display(),
-                journal.display()
-            );
-        }
-    }
-    Ok(())
-}
-
 /// Returns the paths of the folders among `sources`.
 pub fn folders_of(sources: &[BundleSource]) -> Vec<&Path> {
     let folders = sources.iter().filter(|it| matches!(it.kind, BundleSourceKind::Folder));
@@ -159,6 +137,10 @@ impl BundleSource {
             BundleSourceKind::File => {
                 let file = open(&self.path, nodes)?;
                 let metadata = file.metadata()?;
+                // SQLite keeps the journals beside the target of a link.
+                let path = &self.path;
+                let target = if path.is_symlink() { &path.canonicalize()? } else { path };
+                check_unit(target, |_| false)?;
                 sent.attributes = FileAttributes::of(&metadata);
                 SteadyFile::new(file, 0, &metadata)?.into_bundle(end.clone())
             }

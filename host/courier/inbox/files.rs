@@ -1,7 +1,7 @@
 //! Files and folders that arrive whole. Several files share the syncs of their way to the inbox.
 
 use anyhow::{Context as _, anyhow};
-use compute_folders::databases::{DATABASE, SHARED_INDEX, files_of, is_database};
+use compute_folders::databases::is_database;
 use compute_folders::staging::StagingArea;
 use compute_folders::{ExtractError, ExtractResult};
 
@@ -13,7 +13,7 @@ use crate::extract::ExtractedFile;
 use crate::key::PublicKey;
 use crate::storage::{StorageError, SyncGroup};
 use crate::store::{CourierStoreError, Received, UnpublishedBundle};
-use crate::wire::{CourierFileId, ReceiptId};
+use crate::wire::ReceiptId;
 
 /// The newest version of a file, which no other thread publishes meanwhile.
 pub struct WaitingFile<'a> {
@@ -75,7 +75,7 @@ impl Courier {
     /// Writes one folder, or at least one file of one peer.
     fn write_to_inbox(&self, inbox: &CourierInbox, files: &[WaitingFile<'_>]) -> ExtractResult<()> {
         let (peers, peer) = (self.peers(), &files[0].record.peer);
-        let carrier = peers.named(peer).context(NO_PEER)?.public_key;
+        peers.named(peer).context(NO_PEER)?;
         // A bundle that cannot be opened leaves no trace in the inbox.
         let mut first = Some(self.open_received(&files[0].received)?);
         let directory = MarkedInbox::open(self, &inbox.location)?.directory;
@@ -101,26 +101,9 @@ impl Courier {
         unsynced.sync().map_err(without_path)?;
         for (name, reservation) in written {
             let new = new.directory.join(&name);
-            let is_unit = is_database(&new) && !self.has_sent_journal(&carrier, &name)?;
-            place.fill(&name, &new, is_unit, reservation, self.now_ms())?;
+            place.fill(&name, &new, is_database(&new), reservation, self.now_ms())?;
         }
         Ok(place.directory.flush().map_err(anyhow::Error::from)?)
-    }
-
-    /// A journal that a peer sends as a file of its own may arrive before its database.
-    fn has_sent_journal(
-        &self,
-        carrier: &PublicKey,
-        database: &str,
-    ) -> Result<bool, CourierStoreError> {
-        for journal in &files_of(database.as_ref())[DATABASE + 1..SHARED_INDEX] {
-            if let Ok(name) = journal.to_string_lossy().parse()
-                && self.store.newest_received(carrier, &CourierFileId::of_name(&name))?.is_some()
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
     }
 }
 

@@ -6,7 +6,9 @@ use std::path::Path;
 
 use super::files::FileReading;
 use super::{FolderScan, ScannedPath};
-use crate::databases::{DATABASE, SHARED_INDEX, SLOTS, database_of, files_of, is_database};
+use crate::databases::{
+    DATABASE, SHARED_INDEX, SLOTS, check_unit, database_of, files_of, is_database, is_live_journal,
+};
 use crate::manifest::{EntryChange, FolderEntry, bytes_of, encoded};
 use crate::packer::unsent;
 use crate::rules::check_path;
@@ -37,12 +39,16 @@ impl FolderScan<'_> {
     pub(super) fn is_journal(&self, path: &Path) -> bool {
         let Some((database, slot)) = database_of(path) else { return false };
         let is_other = || self.root.join(path).symlink_metadata().is_ok_and(|it| !it.is_file());
-        let is_excluded = [database, path].into_iter().any(|it| (self.excludes)(it, false));
+        let is_excluded = (self.excludes)(database, false)
+            || (self.excludes)(path, false) && !is_live_journal(&self.root.join(path));
         is_database(&self.root.join(database))
             && !(is_excluded || slot == SHARED_INDEX && is_other())
     }
 
     pub(super) fn database(&mut self, database: ScannedPath<'_>) -> anyhow::Result<()> {
+        let travels =
+            |it: &Path| it.strip_prefix(self.root).is_ok_and(|it| !(self.excludes)(it, false));
+        check_unit(&self.root.join(database.path), travels).map_err(unsent)?;
         let paths = files_of(database.path);
         let files: [_; SLOTS] = std::array::from_fn(|slot| {
             let mut at = database.within.at(&paths[slot]);

@@ -113,7 +113,7 @@ fn the_sender_learns_of_content_that_is_lost_during_a_wait() {
 
 /// Python's writer ends without closing the database, as after a crash.
 #[test]
-fn a_single_database_is_refused_without_a_journal_that_counts() {
+fn a_database_and_a_live_journal_travel_only_together() {
     if !require("python3") {
         return;
     }
@@ -135,13 +135,21 @@ os._exit(0)";
         python.args(["-c", writer, &script]).current_dir(pair.alice.here.path(""));
         Ran::of(python).output();
         symlink("field/db", pair.alice.here.path("link")).unwrap();
-        for path in ["field/db", "link"] {
-            let ran = pair.alice.run(&format!("send {path}"));
-            assert_eq!(ran.code == 0, journal.is_none(), "{script}: {ran:?}");
+        let apart = [
+            "field/db",
+            "link",
+            &format!("--files field/{}", journal.unwrap_or("db")),
+            "field --exclude db-*",
+            "field --exclude db-* --incremental",
+        ];
+        pair.deliver("");
+        for arguments in apart {
+            let ran = pair.alice.run(&format!("send {arguments}"));
+            assert_eq!(ran.code == 0, journal.is_none(), "{script}: {arguments}: {ran:?}");
             assert!(ran.stderr.contains(journal.unwrap_or_default()), "{script}: {ran:?}");
         }
-        if let Some(journal) = journal {
-            pair.alice.succeeds(&format!("send --files field/db field/{journal}"));
+        for arguments in ["field", "field --exclude db*", "field --exclude db* --incremental"] {
+            pair.alice.succeeds(&format!("send {arguments}"));
         }
     }
 }
@@ -170,11 +178,12 @@ fn a_database_that_is_sent_whole_meets_no_former_journal() {
     let names = |kept| pair.bob.names_at(&format!("in/.kept/alice/{kept}"));
     assert!(kept.iter().map(names).any(|it| it == ["db", "db-wal"]));
 
-    pair.write("db-wal", "rows of the sender");
+    // A sender of 0.7.0 also sends a live journal alone.
+    pair.write("db-wal", "former rows of the sender");
     send("field/db-wal");
     pair.write_database(3);
     send("field/db");
-    assert_eq!(pair.bob.text_at("in/alice/db-wal"), "rows of the sender");
+    assert_eq!(pair.bob.names_at("in/alice"), ["db", "field"]);
 }
 
 #[test]

@@ -265,13 +265,12 @@ assert importing.wait() == 0 and snapshot(COPY) == snapshot(SOURCE)
 
 print("sent whole, and opened just before the exchange", flush=True)
 Path("whole").mkdir()
-Path("sent.db-journal").touch()
-for sent, copy in (["whole"], "whole/sent.db"), (["whole/sent.db", "sent.db-journal"], "sent.db"):
+for sent, copy in (["whole"], "whole/sent.db"), (["whole/sent.db"], "sent.db"):
     name, copy = Path(sent[0]).name, Path("in/laptop", copy)
     export_whole(sent, 1)
     succeed("office", "courier", "import", "stick")
     former = copy.read_bytes()
-    export_whole(sent[:1], 2)
+    export_whole(sent, 2)
     importing = import_slowly(partial(has_kept, name, name == copy.name))
     with closing(sqlite3.connect(copy)):
         assert "has opened the database" in importing.communicate()[1]
@@ -282,10 +281,10 @@ for sent, copy in (["whole"], "whole/sent.db"), (["whole/sent.db", "sent.db-jour
 print("sent whole, while the receiver moves a file to its name", flush=True)
 for version, (sent, copy) in enumerate([(["whole"], "whole/sent.db"), (["whole/sent.db"], "sent.db")], start=3):
     place, copy = Path("in/laptop", Path(sent[0]).name), Path("in/laptop", copy)
-    former, was_folder = copy.read_bytes(), place.is_dir()
+    former, is_in_place = copy.read_bytes(), place.is_dir if place.is_dir() else place.is_file
     Path("mine").write_text(mine := f"mine {version}")
     export_whole(sent, version)
-    importing = import_slowly(lambda place=place, was_folder=was_folder: place.is_dir() != was_folder)
+    importing = import_slowly(lambda is_in_place=is_in_place: not is_in_place())
     subprocess.run(["mv", "mine", place], check=True)
     importing.wait()
     succeed("office", "courier", "import", "stick")
