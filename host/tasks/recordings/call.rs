@@ -39,6 +39,11 @@ pub struct EndedCall {
 }
 
 impl RecordedCall {
+    /// Returns a digest that is equal for the same call to any build.
+    pub fn identity(&self) -> Digest {
+        Job { module: Digest::of(b""), ..self.job.clone() }.digest()
+    }
+
     /// Returns the digests of its input, arguments, variables and assets, unless they are empty.
     pub fn parts(&self) -> impl Iterator<Item = Digest> + use<'_> {
         let Job { input, args, world, assets, .. } = &self.job;

@@ -52,7 +52,7 @@ pub struct Recording {
     settings: RecordingSettings,
     /// The calls that have failed, and those that have succeeded, by their numbers.
     calls: [BTreeMap<u64, Arc<RecordedCall>>; 2],
-    /// The number of the call with each job.
+    /// The number of the call with each identity.
     numbers: HashMap<Digest, u64>,
     parts: HashMap<Digest, StoredPart>,
     next_number: u64,
@@ -153,7 +153,7 @@ impl Recording {
         Some(private_file::open_regular(&self.part_path(input)).map(|file| (file, bytes)))
     }
 
-    /// Adds a call, in the place of an earlier one with the same job.
+    /// Adds a call, in the place of an equal one, which any build may have answered.
     pub fn add(&mut self, ended: &EndedCall) -> io::Result<()> {
         let RunRequest { job, slice, .. } = &*ended.request;
         let opened = slice.open(&HashThreads::new(1), &AtomicU64::new(0));
@@ -209,8 +209,8 @@ impl Recording {
 
     /// Counts a call whose files are written. Returns false if it lacks a part, or is outdated.
     fn insert(&mut self, number: u64, call: RecordedCall) -> io::Result<bool> {
-        let job = call.job.digest();
-        let earlier = self.numbers.get(&job).copied();
+        let identity = call.identity();
+        let earlier = self.numbers.get(&identity).copied();
         let mut lengths = Vec::new();
         for part in call.parts() {
             let file = if_exists(self.part_path(&part).metadata())?;
@@ -228,7 +228,7 @@ impl Recording {
         earlier.map_or(Ok(()), |earlier| self.remove(earlier))?;
         self.bytes += BLOCK_BYTES;
         self.next_number = self.next_number.max(number.saturating_add(1));
-        self.numbers.insert(job, number);
+        self.numbers.insert(identity, number);
         self.calls[usize::from(call.result.is_done())].insert(number, call.into());
         Ok(true)
     }
@@ -238,7 +238,7 @@ impl Recording {
         let Some(call) = self.calls.iter_mut().find_map(|it| it.remove(&number)) else {
             return Ok(());
         };
-        self.numbers.remove(&call.job.digest());
+        self.numbers.remove(&call.identity());
         self.bytes -= BLOCK_BYTES;
         for part in call.parts() {
             let Some(stored) = self.parts.get_mut(&part) else { continue };

@@ -156,7 +156,9 @@ async fn on_recording<T: Send + 'static>(
     let find = move || {
         let (owner, stored_name) = owner_of(&service, &caller, &name)?;
         if owner != caller.tenant && !caller.may(Permission::Admin) {
-            let detail = format!("`{name}` is not a name of this token, whose calls it may record");
+            let detail = format!(
+                "this token does not own the name `{name}`; only its owner or an admin may use its recording"
+            );
             return Err(HttpProblem::new(403, "forbidden", detail));
         }
         let detail = format!("`{name}` is not recorded; `node module record {name}` starts that");

@@ -92,6 +92,19 @@ fn a_recording_keeps_the_latest_calls_and_failures_longer() {
 }
 
 #[test]
+fn the_same_call_to_other_builds_evicts_no_other_call() {
+    let node = TestNode::start();
+    let acme = Customer::new(&node, "acme");
+    acme.record(&discount("", 1), 2);
+    acme.call("discount", "rare");
+    for rounds in 1..4 {
+        acme.upload("discount", discount("", rounds));
+        acme.call("discount", "frequent");
+    }
+    assert_eq!(acme.recorded(), ["frequent", "rare"]);
+}
+
+#[test]
 fn a_recording_stays_within_the_stored_bytes() {
     let node = TestNode::start();
     let acme = Customer::new(&node, "acme --storage 100KiB");
