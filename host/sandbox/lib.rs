@@ -178,7 +178,7 @@ pub mod process {
     };
     pub use compute_world::streams::{SeparateStreams, StandardStream, take_frame};
     pub use compute_world::wasi::changes::{
-        LINKS, LONG_STDERR, LONG_STDOUT, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, WRITTEN,
+        LINKS, LONG_STDERR, LONG_STDOUT, MOVED, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, WRITTEN,
     };
     pub use compute_world::world::{NODES_MAX, PROCESS_ASSETS};
 }

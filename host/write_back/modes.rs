@@ -1,4 +1,4 @@
-//! Modes of moved files. A guest reports a move as a removal and a new file, so the source is
+//! Modes of moved files. Where a guest only reports a removal and a new file, the source is
 //! inferred. Of several possible sources, a file gets only the permissions that all have.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -30,16 +30,6 @@ enum MoveClue<'a> {
     Content(Digest),
     Name(&'a str),
     Prefix(Vec<u8>),
-    /// Both begin with `#!`.
-    Script,
-}
-
-impl<'a> MoveClue<'a> {
-    /// Returns the clues that outlast any edit, the strongest first.
-    fn despite_edits(path: &'a str, prefix: &[u8]) -> impl Iterator<Item = Self> + use<'a> {
-        let script = prefix.starts_with(b"#!").then_some(Self::Script);
-        [Self::Name(name_of(path))].into_iter().chain(script)
-    }
 }
 
 /// The paths that share a clue, with their common permissions.
@@ -101,7 +91,8 @@ impl TargetHandles<'_> {
             change.former_access = self.access_of(path);
             change.access = change.former_access.clone();
         }
-        let mut moves = follow_moves(plan, files);
+        let mut moves = follow_known_moves(plan);
+        moves.extend(follow_moves(plan, files));
         self.follow_edits(plan, contents, &mut moves);
         self.follow_copies(plan, files);
         self.follow_directories(plan, files, &moves);
@@ -135,8 +126,7 @@ impl TargetHandles<'_> {
             {
                 all.add(path, change.former_access.clone());
                 let prefix = self.prefix_of(change.before, new);
-                for clue in MoveClue::despite_edits(path, &prefix).chain([MoveClue::Prefix(prefix)])
-                {
+                for clue in [MoveClue::Name(name_of(path)), MoveClue::Prefix(prefix)] {
                     sources.entry(clue).or_default().add(path, change.former_access.clone());
                 }
             }
@@ -145,8 +135,7 @@ impl TargetHandles<'_> {
             let Some(change) = plan.changes.get_mut(path) else { continue };
             let prefix = self.prefix_of(change.after, new);
             let prefixes = prefixes_of(&prefix).map(|it| MoveClue::Prefix(it.into()));
-            let mut clues = prefixes.chain(MoveClue::despite_edits(path, &prefix));
-            match clues.find_map(|it| sources.get(&it)) {
+            match prefixes.chain([MoveClue::Name(name_of(path))]).find_map(|it| sources.get(&it)) {
                 Some(found) => {
                     found.suggest_to(change);
                     moves.insert((found.paths[0].to_owned(), path.clone()));
@@ -214,6 +203,23 @@ impl TargetHandles<'_> {
     }
 }
 
+fn follow_known_moves(plan: &mut WritePlan) -> PathMoves {
+    let known = plan.changes.iter().filter_map(|(to, it)| Some((it.source.clone()?, to.clone())));
+    let moves: PathMoves = known.filter(|(from, _)| plan.changes.contains_key(from)).collect();
+    for (from, to) in &moves {
+        let mut source = MoveSources::default();
+        if let Some(change) = plan.changes.get_mut(from) {
+            change.is_source = true;
+            source.add(from, change.former_access.clone());
+        }
+        if let Some(change) = plan.changes.get_mut(to) {
+            change.is_destination = true;
+            source.pass_to(change);
+        }
+    }
+    moves
+}
+
 /// Finds the files that have moved with their content. A rename also keeps the time.
 fn follow_moves(plan: &mut WritePlan, files: &[StepFile]) -> PathMoves {
     let clues = |digest, time, path| {
@@ -232,7 +238,7 @@ fn follow_moves(plan: &mut WritePlan, files: &[StepFile]) -> PathMoves {
     let mut used = HashSet::new();
     for path in &paths {
         let Some(change) = plan.changes.get_mut(path) else { continue };
-        let Some(after) = change.after else { continue };
+        let Some(after) = change.after.filter(|_| !change.is_destination) else { continue };
         let clues = clues(after, change.modified_unix_ms, path.as_str());
         let mut found = clues.iter().filter_map(|clue| sources.get_key_value(clue));
         let Some((clue, found)) = found.find(|(_, it)| it.paths != [path]) else { continue };

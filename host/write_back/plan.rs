@@ -29,6 +29,9 @@ pub struct PathChange {
     /// Whether the former content moves to another path, and whether the new one comes from one.
     pub is_source: bool,
     pub is_destination: bool,
+    /// The path from which the guest is known to have moved the file.
+    #[serde(skip)]
+    pub source: Option<String>,
     pub staged: Option<StagedName>,
     /// The file that has had the content `before`.
     #[serde(default)]

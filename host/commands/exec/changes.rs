@@ -14,7 +14,7 @@ use compute_files::project::{FormerEntry, Project, ProjectMount, ProjectReader};
 use compute_interface::exclude::ExcludePatterns;
 use compute_runner::RunResult;
 use compute_sandbox::process::{
-    LINKS, LONG_STDOUT, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, SeparateStreams, WRITTEN,
+    LINKS, LONG_STDOUT, MOVED, ORDER, REMOVED, SCRATCH, STDERR, STDOUT, SeparateStreams, WRITTEN,
 };
 use compute_sandbox::{ArchiveContent, read_archive};
 
@@ -33,6 +33,8 @@ pub struct GuestChange<'a> {
     pub below: PathBuf,
     pub before: Option<TreeEntry<'a>>,
     pub after: Option<TreeEntry<'a>>,
+    /// The real path from which the file has moved here.
+    pub source: Option<PathBuf>,
     /// Whether the file has moved to a path whose change is dropped.
     pub is_moved_to_discarded: bool,
 }
@@ -40,8 +42,12 @@ pub struct GuestChange<'a> {
 /// The entries of an output.
 pub struct ChangesArchive<'a>(TreeEntries<'a>);
 
-/// The state of each changed path at the end; `None` for one that is removed.
-pub struct LastEntries<'p, 'a>(BTreeMap<&'p Path, Option<TreeEntry<'a>>>);
+pub struct LastEntries<'p, 'a> {
+    /// The state of each changed path at the end; `None` for one that is removed.
+    states: BTreeMap<&'p Path, Option<TreeEntry<'a>>>,
+    /// The former path of each moved file.
+    sources: BTreeMap<&'a Path, &'a Path>,
+}
 
 impl<'a> ChangesArchive<'a> {
     pub fn of(result: &'a RunResult) -> anyhow::Result<Self> {
@@ -49,20 +55,21 @@ impl<'a> ChangesArchive<'a> {
     }
 
     pub fn streams(&self) -> SeparateStreams {
-        let [output, error, order] =
-            [STDOUT, STDERR, ORDER].map(|name| match self.0.get(Path::new(name)) {
-                Some(TreeEntry::File(bytes)) => bytes.to_vec(),
-                _ => Vec::new(),
-            });
+        let [output, error, order] = [STDOUT, STDERR, ORDER].map(|name| self.file(name).to_vec());
         SeparateStreams { output, error, order }
+    }
+
+    /// The archive omits an empty file.
+    fn file(&self, name: &str) -> &'a [u8] {
+        match self.0.get(Path::new(name)) {
+            Some(TreeEntry::File(bytes)) => bytes,
+            _ => &[],
+        }
     }
 
     /// Returns the entries that the guest has left in its scratch directory.
     fn scratch_paths(&self) -> Vec<String> {
-        let Some(TreeEntry::File(names)) = self.0.get(Path::new(SCRATCH)) else {
-            return Vec::new();
-        };
-        String::from_utf8_lossy(names)
+        String::from_utf8_lossy(self.file(SCRATCH))
             .split_terminator('\0')
             .map(|it| format!("tmp/{it}"))
             .collect()
@@ -103,7 +110,10 @@ impl<'a> ChangesArchive<'a> {
                 _ => continue,
             };
         }
-        LastEntries(last)
+        let moved = self.file(MOVED).split(|byte| *byte == 0);
+        let moved = Vec::from_iter(moved.map(|path| Path::new(OsStr::from_bytes(path))));
+        let sources = moved.as_chunks().0.iter().map(|&[from, to]| (to, from)).collect();
+        LastEntries { states: last, sources }
     }
 }
 
@@ -111,8 +121,8 @@ impl<'a> LastEntries<'_, 'a> {
     /// Returns whether the guest has changed an entry of the start. All that was below a directory
     /// is gone with it.
     fn changes(&self, path: &Path) -> bool {
-        let mut above = path.ancestors().skip(1).filter_map(|above| self.0.get(above));
-        self.0.contains_key(path) || above.any(|entry| *entry != Some(TreeEntry::Directory))
+        let mut above = path.ancestors().skip(1).filter_map(|above| self.states.get(above));
+        self.states.contains_key(path) || above.any(|entry| *entry != Some(TreeEntry::Directory))
     }
 
     /// Returns the entries of the start that the guest has read or changed.
@@ -135,15 +145,18 @@ impl<'a> LastEntries<'_, 'a> {
     ) -> anyhow::Result<Vec<GuestChange<'a>>> {
         let gone = first.keys().map(PathBuf::as_path).filter(|path| self.changes(path));
         let (mut changes, mut dropped) = (Vec::new(), Vec::new());
-        for path in BTreeSet::from_iter(gone.chain(self.0.keys().copied())) {
+        for path in BTreeSet::from_iter(gone.chain(self.states.keys().copied())) {
             let before = first.get(path).cloned();
-            let after = self.0.get(path).cloned().flatten();
+            let after = self.states.get(path).cloned().flatten();
             if before != after || matches!(after, Some(TreeEntry::File(_))) {
                 let outside = || format!("the guest has changed `/{}`", path.display());
                 let found = project.mount_of(path).filter(|(it, _)| !it.directory.is_read_only);
                 let (mount, below) = found.with_context(outside)?;
                 let (below, is_moved_to_discarded) = (below.to_owned(), false);
-                let change = GuestChange { mount, below, before, after, is_moved_to_discarded };
+                let source = self.sources.get(path).and_then(|it| project.mount_of(it));
+                let source = source.map(|(mount, below)| mount.real.join(below));
+                let change =
+                    GuestChange { mount, below, before, after, source, is_moved_to_discarded };
                 if is_matched(discarded, &change.below, change.is_of_directory()) {
                     dropped.push(change);
                 } else {

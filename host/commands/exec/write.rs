@@ -175,6 +175,7 @@ fn plan_of(changes: &[&GuestChange<'_>], top: &Path) -> anyhow::Result<WritePlan
         if let Some(after) = &change.after {
             let planned = plan.changes.entry(plan_path(&real, top, after)?).or_default();
             planned.after = Some(digest(after));
+            planned.source = change.source.as_ref().and_then(|it| plan_path(it, top, after).ok());
             // `make` expects a new time also of a target with the same bytes.
             planned.modified_unix_ms = (!change.differs()).then(system_clock);
         }
@@ -222,7 +223,7 @@ fn objection(
     hidden: &ExcludePatterns,
     project: &Project,
 ) -> Option<String> {
-    let GuestChange { mount, below, before, after, is_moved_to_discarded } = change;
+    let GuestChange { mount, below, before, after, is_moved_to_discarded, .. } = change;
     let is_directory = change.is_of_directory();
     if [before, after].into_iter().flatten().any(|entry| matches!(entry, TreeEntry::Link(_))) {
         return Some("a link is never written, replaced or removed; do that yourself".into());

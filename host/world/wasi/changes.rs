@@ -22,6 +22,7 @@ pub const ORDER: &str = "order";
 pub const WRITTEN: &str = "written";
 pub const LINKS: &str = "links";
 pub const REMOVED: &str = "removed";
+pub const MOVED: &str = "moved";
 pub const SCRATCH: &str = "scratch";
 
 /// Bytes by which the archive of the streams can exceed their transcript: three headers, the
@@ -106,16 +107,16 @@ impl HostState {
     pub(crate) fn finish_with_changes(&mut self, state: MeterState) -> HostResult<u64> {
         let nodes = self.world.as_ref().map_or(0, |world| world.files.nodes());
         let state = self.gas_meter.charge(state, nodes as u64 * COMPARISON_GAS)?;
-        let streams = self.stream_files();
-        let mut scratch = Vec::new();
-        let mut entries = entries_of(&streams);
+        let mut files = self.stream_files();
+        let mut entries = Vec::new();
         if let Some(world) = &self.world {
             let first = world.first_files(root_tree_of(&self.assets));
             add_changes(world, &first, &mut entries)?;
-            scratch = world.new_in_scratch(&first);
+            files.push((MOVED, moves_among(world, &entries, self.limits.output_bytes)?));
+            files.push((SCRATCH, world.new_in_scratch(&first)));
             self.met.scratch = world.scratch_loss(&first);
         }
-        entries.extend((!scratch.is_empty()).then(|| (SCRATCH.to_owned(), Some(&scratch[..]))));
+        entries.extend(entries_of(&files));
         let archive = self.archive_of(entries)?;
         let state = self.gas_meter.charge(state, output_gas(archive.len() as u64))?;
         let gas = self.gas_meter.finish(state)?;
@@ -188,8 +189,23 @@ fn add_changes<'a>(
     listed.map_err(|_| Outcome::OutputLimit.into())
 }
 
-fn entries_of<'a>(streams: &'a [(&str, Vec<u8>)]) -> Vec<OutputEntry<'a>> {
-    let files = streams.iter().filter(|(_, bytes)| !bytes.is_empty());
+/// Returns the former and the last path of each written file that has moved, each with a zero byte.
+fn moves_among(world: &World, entries: &[OutputEntry<'_>], bytes_max: u64) -> HostResult<Vec<u8>> {
+    let written = entries.iter().filter_map(|(name, _)| name.strip_prefix(WRITTEN)?.get(1..));
+    let mut moves = Vec::new();
+    for path in written {
+        if let Some(former) = world.former_path(path) {
+            moves.extend(format!("{former}\0{path}\0").bytes());
+        }
+        if moves.len() as u64 > bytes_max {
+            return Err(Outcome::OutputLimit.into());
+        }
+    }
+    Ok(moves)
+}
+
+fn entries_of<'a>(files: &'a [(&str, Vec<u8>)]) -> Vec<OutputEntry<'a>> {
+    let files = files.iter().filter(|(_, bytes)| !bytes.is_empty());
     files.map(|(name, bytes)| ((*name).to_owned(), Some(&bytes[..]))).collect()
 }
 

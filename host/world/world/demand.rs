@@ -5,6 +5,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use super::builder::names;
 use super::changes::FirstFiles;
 use super::directory::{Directory, Inode};
 use super::file_bytes::{FileBytes, GivenFile};
@@ -69,6 +70,13 @@ impl World {
     /// Returns the number of observed entries and missing names.
     pub(crate) fn observed(&self) -> usize {
         self.demand.as_ref().map_or(0, |demand| demand.first.files.nodes() + demand.absent.len())
+    }
+
+    /// Returns the path that a file has had at the start, if that was another.
+    pub(crate) fn former_path(&self, path: &str) -> Option<&str> {
+        let origins = &self.demand.as_ref()?.origins;
+        let origin = origins.get(&self.files.find(&names(path.as_bytes()))?)?;
+        (origin.access.is_none() && origin.path != path).then_some(&origin.path)
     }
 
     /// Returns an implied directory that is not listed yet.

@@ -208,15 +208,28 @@ fn a_written_file_keeps_its_mode_and_gets_a_new_time() {
 }
 
 #[test]
-fn a_renamed_and_rewritten_script_stays_executable() {
-    for (text, is_executable) in [("#!/bin/bash", true), ("notes", false)] {
-        let here = project();
-        let script = here.file("p/run", "#!/bin/sh\n");
-        fs::set_permissions(script, fs::Permissions::from_mode(0o755)).unwrap();
-        let steps = format!("rename run start; write start {text}");
-        assert_eq!(exec(&here, "--dir p::. --write", &steps).code, 0);
-        let mode = here.path("p/start").metadata().unwrap().permissions().mode();
-        assert_eq!(mode & 0o100 != 0, is_executable, "{text}");
+fn a_moved_file_keeps_its_mode_whatever_its_content() {
+    let mut random = fastrand::Rng::with_seed(148);
+    for _ in 0..size(4, 40) {
+        let here = Workplace::new();
+        // The mode of each of six places, of which four have equal files.
+        let mut modes = [0o755, 0o644, 0o600, 0o750, 0, 0];
+        for (place, mode) in modes[..4].iter().enumerate() {
+            let file = here.file(format!("p/{place}"), "#!/bin/sh");
+            fs::set_permissions(file, fs::Permissions::from_mode(*mode)).unwrap();
+        }
+        let mut steps = Vec::new();
+        for step in 0..6 {
+            let from = random.choice(Vec::from_iter((0..6).filter(|it| modes[*it] != 0))).unwrap();
+            let to = (from + random.usize(1..6)) % 6;
+            modes[to] = std::mem::take(&mut modes[from]);
+            steps.push(format!("rename {from} {to}"));
+            steps.extend(random.bool().then(|| format!("write {to} edit{step}")));
+        }
+        assert_eq!(exec(&here, "--dir p::. --write", &steps.join("; ")).code, 0);
+        let found = [0, 1, 2, 3, 4, 5].map(|place| here.path(format!("p/{place}")).metadata());
+        let found = found.map(|it| it.map_or(0, |it| it.permissions().mode() & 0o777));
+        assert_eq!(found, modes, "{steps:?}");
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{Read as _, Seek as _, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
 use compute_sandbox::digest::Digest;
@@ -15,6 +16,14 @@ fn start(here: &Workplace, options: &str, steps: &str) -> Child {
     let mut command = here.command(format!("exec {options} tool.wat").split_whitespace());
     std::fs::create_dir_all(here.path("temporary")).unwrap();
     command.env("TMPDIR", here.path("temporary"));
+    // The tests may run under `nohup`.
+    let heed_hangup = || {
+        // SAFETY: no handler is installed.
+        unsafe { libc::signal(libc::SIGHUP, libc::SIG_DFL) };
+        Ok(())
+    };
+    // SAFETY: the closure makes only a system call.
+    unsafe { command.pre_exec(heed_hangup) };
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
