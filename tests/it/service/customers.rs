@@ -131,7 +131,7 @@ fn a_platform_gets_through_its_week() {
     let saved = acme.here.path("seeds").read_dir().unwrap();
     let mut saved = Vec::from_iter(saved.map(|it| std::fs::read(it.unwrap().path()).unwrap()));
     saved.sort();
-    assert_eq!(saved.concat(), b"!cart-of-acme 3cart-of-acme 4");
+    assert_eq!(saved.concat(), b"!cart-of-acme 3cart-of-acme 2cart-of-acme 4");
     assert_eq!(files_with(&node.here, "cart-of-other"), "");
 
     assert_ne!(files_with(&node.here, "cart-of-acme"), "");
