@@ -88,8 +88,8 @@ pub async fn interrupted() {
     }
 }
 
-/// Calls `action` on another thread at the next such signal, which no longer ends the process. From
-/// now on, a closed terminal counts as SIGTERM.
+/// Calls `action` on another thread at the next such signal or SIGHUP, instead of ending the
+/// process.
 pub fn on_interrupt(action: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     // The first poll installs the handlers.
