@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::fs::{self, File};
 use std::io::{self, Seek as _};
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
@@ -131,16 +131,14 @@ impl BundleSource {
             BundleSourceKind::Redirected(start) => {
                 let file = stdin()?;
                 let metadata = file.metadata()?;
+                check_stands_alone(&file)?;
                 sent.attributes.is_private = FileAttributes::of(&metadata).is_private;
                 SteadyFile::new(file, start, &metadata)?.into_bundle(end.clone())
             }
             BundleSourceKind::File => {
                 let file = open(&self.path, nodes)?;
                 let metadata = file.metadata()?;
-                // SQLite keeps the journals beside the target of a link.
-                let path = &self.path;
-                let target = if path.is_symlink() { &path.canonicalize()? } else { path };
-                check_unit(target, |_| false)?;
+                check_stands_alone(&file)?;
                 sent.attributes = FileAttributes::of(&metadata);
                 SteadyFile::new(file, 0, &metadata)?.into_bundle(end.clone())
             }
@@ -170,6 +168,12 @@ fn open(path: &Path, nodes: &NodeFiles) -> anyhow::Result<File> {
     let file = File::open(path)?;
     nodes.check(&file)?;
     Ok(file)
+}
+
+/// Refuses a part of an SQLite database, whichever link or redirection has led to it.
+fn check_stands_alone(file: &File) -> anyhow::Result<()> {
+    let path = fs::read_link(format!("/proc/self/fd/{}", file.as_raw_fd()))?;
+    Ok(check_unit(&path, |_| false)?)
 }
 
 fn name_of_folder(path: &Path, name: Option<BundleName>) -> anyhow::Result<BundleName> {

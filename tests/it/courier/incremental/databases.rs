@@ -138,13 +138,18 @@ os._exit(0)";
         let apart = [
             "field/db",
             "link",
+            "link --seal",
+            "-",
             &format!("--files field/{}", journal.unwrap_or("db")),
             "field --exclude db-*",
             "field --exclude db-* --incremental",
         ];
         pair.deliver("");
         for arguments in apart {
-            let ran = pair.alice.run(&format!("send {arguments}"));
+            let words = ["courier", "send"].into_iter().chain(arguments.split(' '));
+            let mut send = pair.alice.here.command(words);
+            send.stdin(File::open(pair.alice.here.path("link")).unwrap());
+            let ran = Ran::of(send);
             assert_eq!(ran.code == 0, journal.is_none(), "{script}: {arguments}: {ran:?}");
             assert!(ran.stderr.contains(journal.unwrap_or_default()), "{script}: {ran:?}");
         }
