@@ -20,7 +20,7 @@ from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/support"))
 from harness import ROOT
-from measuring import Bench, Row
+from measuring import Bench, Row, timed
 from summary import results, with_summary
 
 TABLES = ROOT / "benches/README.md"
@@ -39,9 +39,12 @@ def build(work: Path) -> Path:
     return work / "compute-node"
 
 
-def machine() -> str:
-    model = re.search(r"^model name\s*: (.*)", Path("/proc/cpuinfo").read_text(), re.MULTILINE)
-    return f"Measured on {len(os.sched_getaffinity(0))} cores of: {model[1] if model else os.uname().machine}."
+def conditions(bench: Bench) -> str:
+    """Names the machine and the release. A virtual machine can have one model name for several families."""
+    cpu = dict(re.findall(r"(?m)^(model name|cpu family)\s*: (.*)", Path("/proc/cpuinfo").read_text()))
+    model = f"{cpu['model name']}, family {cpu['cpu family']}" if "cpu family" in cpu else os.uname().machine
+    version = timed(bench.program, "--version").stdout.decode().split()[1]
+    return f"Measured on {len(os.sched_getaffinity(0))} cores of: {model}; with {version}."
 
 
 def line(row: Row) -> str:
@@ -62,7 +65,7 @@ def section(name: str, bench: Bench) -> str:
     subject = import_module(f"subjects.{name}")
     bench.peer_builds.clear()
     rows = "\n".join(line(row) for row in subject.rows(bench))
-    setup = "\n".join([machine(), *(f"The peer is {build}." for build in sorted(bench.peer_builds))])
+    setup = "\n".join([conditions(bench), *(f"The peer is {build}." for build in sorted(bench.peer_builds))])
     return f"### {name}\n\n{inspect.getdoc(subject)}\n\n{setup}\n\n{HEADER}\n{rows}"
 
 

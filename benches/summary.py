@@ -53,7 +53,7 @@ def with_summary(readme: str, tables: str) -> str:
         sys.exit(f"README.md needs a table that begins with\n{HEADER}")
     rows = "\n".join(line(tables, *task) for task in TASKS)
     subjects = sorted({subject for _, subject, _ in TASKS})
-    machines = {tuple(re.findall("Measured on .*", section(tables, name))) for name in subjects}
+    machines = {tuple(re.findall("Measured on [^;\n]*", section(tables, name))) for name in subjects}
     if len(machines) > 1 or () in machines:
         remedy = f"run `benches/headline.py {' '.join(subjects)}`"
         sys.exit(f"the README's table needs results from one machine; {remedy}")
