@@ -1,6 +1,6 @@
 //! `RecordingStore`: the latest calls of the names that their owners record.
 //!
-//! A tenant has the folder `owner` or `tokens/NAME`, with a [`Recording`] for each name. These are
+//! A tenant has the folder `owner` or `tokens/NAME`, with a `Recording` for each name. These are
 //! read when the tenant first needs them. A call is written before its response, but is not synced:
 //! a loss of power costs only the latest calls.
 
