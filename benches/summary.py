@@ -56,6 +56,6 @@ def with_summary(readme: str, tables: str) -> str:
     machines = {tuple(re.findall("Measured on [^;\n]*", section(tables, name))) for name in subjects}
     if len(machines) > 1 or () in machines:
         remedy = f"run `benches/headline.py {' '.join(subjects)}`"
-        sys.exit(f"the README's table needs results from one machine; {remedy}")
+        sys.exit(f"the README's table needs results from one kind of machine; {remedy}")
     after = rest.partition("\n\n")[2]
     return f"{before}{HEADER}\n{rows}\n\n{after}"
