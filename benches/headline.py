@@ -15,6 +15,9 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Callable
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from importlib import import_module
 from pathlib import Path
 
@@ -61,10 +64,11 @@ def line(row: Row) -> str:
     return f"| {row.case} | {ours} | {figure(row.theirs)}, {row.peer} | {ratio} | {'; '.join(aims)} |"
 
 
-def section(name: str, bench: Bench) -> str:
+def section(name: str, bench_in: Callable[[Path], Bench]) -> str:
     subject = import_module(f"subjects.{name}")
-    bench.peer_builds.clear()
-    rows = "\n".join(line(row) for row in subject.rows(bench))
+    with tempfile.TemporaryDirectory() as work:
+        bench = bench_in(Path(work))
+        rows = "\n".join(line(row) for row in subject.rows(bench))
     setup = "\n".join([conditions(bench), *(f"The peer is {build}." for build in sorted(bench.peer_builds))])
     return f"### {name}\n\n{inspect.getdoc(subject)}\n\n{setup}\n\n{HEADER}\n{rows}"
 
@@ -82,12 +86,15 @@ def summarised_readme() -> str:
     return with_summary(README.read_text(), TABLES.read_text())
 
 
-def measure(bench: Bench, subjects: list[str]) -> None:
+def measure(program: Path, subjects: list[str], *, is_quick: bool, earlier: Path | None) -> None:
+    bench_in = partial(Bench, program, is_quick=is_quick, earlier=earlier)
     for name in subjects:
         began = time.monotonic()
-        text = section(name, bench)
+        # Subjects import scripts from several folders, whose names can be equal. So each gets a process.
+        with ProcessPoolExecutor(max_workers=1) as process:
+            text = process.submit(section, name, bench_in).result()
         print(f"{text}\n\n`{name}` took {time.monotonic() - began:.0f} s.\n", flush=True)
-        if not bench.is_quick:
+        if not is_quick:
             TABLES.write_text(with_section(TABLES.read_text(), name, text))
 
 
@@ -111,7 +118,7 @@ def main() -> None:
             parser.error(f"--earlier needs a program, and there is no file `{earlier}`")
         with tempfile.TemporaryDirectory() as work:
             program = options.node.resolve() if options.node else build(Path(work))
-            measure(Bench(program, Path(work), is_quick=options.quick, earlier=earlier), options.subjects or SUBJECTS)
+            measure(program, options.subjects or SUBJECTS, is_quick=options.quick, earlier=earlier)
     if options.readme == "check":
         if missing := [name for name in SUBJECTS if not results(TABLES.read_text(), name)]:
             sys.exit(f"each subject needs recorded results; run `benches/headline.py {' '.join(missing)}`")

@@ -53,7 +53,7 @@ class Bench:
         self.program, self.work, self.is_quick = program, work, is_quick
         # The program of an earlier release, as a peer.
         self.earlier = earlier
-        # Versions and options of the current subject's peers, which stand above its table.
+        # Versions and options of the subject's peers, which stand above its table.
         self.peer_builds: set[str] = set()
         # Orphans become children of this process, so that `timed` counts a command's workers.
         if ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0) != 0:
