@@ -53,9 +53,9 @@ def with_summary(readme: str, tables: str) -> str:
         sys.exit(f"README.md needs a table that begins with\n{HEADER}")
     rows = "\n".join(line(tables, *task) for task in TASKS)
     subjects = sorted({subject for _, subject, _ in TASKS})
-    machines = {tuple(re.findall("Measured on [^;\n]*", section(tables, name))) for name in subjects}
+    machines = {tuple(re.findall("Measured on [^,;\n]*", section(tables, name))) for name in subjects}
     if len(machines) > 1 or () in machines:
         remedy = f"run `benches/headline.py {' '.join(subjects)}`"
-        sys.exit(f"the README's table needs results from one kind of machine; {remedy}")
+        sys.exit(f"the README's table needs results from one brand of processor; {remedy}")
     after = rest.partition("\n\n")[2]
     return f"{before}{HEADER}\n{rows}\n\n{after}"
