@@ -3,7 +3,7 @@
 
 use std::fs::{File, Metadata};
 use std::io;
-use std::os::fd::AsFd as _;
+use std::os::fd::{AsFd as _, AsRawFd as _};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 
@@ -30,10 +30,18 @@ pub fn is_slice(step: &JobStep, job: &BatchJob, session: &Session) -> bool {
         && while_showing("starting", || uses_slice(job, session)).unwrap_or(true)
 }
 
-/// Returns false for a terminal, for `/dev/null` and for an empty file.
+/// Returns false for a terminal, for `/dev/null`, and for a file or a pipe that gives no bytes.
 fn is_redirected(input: &Metadata) -> bool {
     let kind = input.file_type();
-    kind.is_fifo() || kind.is_socket() || kind.is_file() && input.len() > 0
+    kind.is_fifo() && !has_ended() || kind.is_socket() || kind.is_file() && input.len() > 0
+}
+
+/// Returns whether the pipe of standard input has neither bytes nor a writer.
+fn has_ended() -> bool {
+    let mut pipe = libc::pollfd { fd: io::stdin().as_raw_fd(), events: libc::POLLIN, revents: 0 };
+    // SAFETY: the call writes to this one structure, and returns at once.
+    let count = unsafe { libc::poll(&raw mut pipe, 1, 0) };
+    count == 1 && pipe.revents == libc::POLLHUP
 }
 
 /// Returns whether standard input has the module or an asset, as with `/dev/stdin`.

@@ -79,3 +79,26 @@ fn a_repeat_needs_no_trial() {
         assert_eq!((ran.code, &*left), (0, TEXT), "{ran:?}");
     }
 }
+
+#[test]
+fn only_a_pipe_that_can_give_bytes_needs_a_trial() {
+    for (text, is_open) in [("", false), ("", true), (TEXT, false), (TEXT, true)] {
+        let here = workplace();
+        here.file("guest.wat", writing(3));
+        here.run("run guest.wat").output();
+        let (mut reader, mut writer) = std::io::pipe().unwrap();
+        writer.write_all(text.as_bytes()).unwrap();
+        let _writer = is_open.then_some(writer);
+        let has_ended = !is_open && text.is_empty();
+        if has_ended {
+            // A process that another test starts can hold the writer for a moment.
+            reader.read_to_end(&mut Vec::new()).unwrap();
+        }
+        let mut command = here.command(["run", "guest.wat"]);
+        command.stdin(reader);
+        Ran::of(command).output();
+        // A trial leaves its mark there.
+        let has_tried = here.path("node-data/state/made").exists();
+        assert_eq!(has_tried, !has_ended, "{text:?}, open: {is_open}");
+    }
+}
