@@ -3,7 +3,8 @@ tuned on the first five; the next three were chosen afterwards. Each side gets t
 inputs of up to 5,000 bytes, and 60 s of CPU time, which for this program include its
 compilation. Each has one trial, and 60 s means that it found nothing. On both sides, any difference
 counts, not only the known one. The last rows have pairs that need a word without any seed, an entry
-of a table, and a record with its own length; they count inputs, and have no peer.
+of a table, and a record with its own length; they count inputs, and have no peer. Those counts
+depend on the compiler of the pairs, and `inf` means that one seed found nothing.
 """
 
 import json
