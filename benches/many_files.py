@@ -1,9 +1,8 @@
 """Times `run` on a directory of small files beside an earlier program, and counts the stored snapshots.
 
-python3 benches/many_files.py NODE EARLIER_NODE DATA_DIR    DATA_DIR has python-data, and is copied
+python3 benches/many_files.py NODE EARLIER_NODE
 """
 
-import shutil
 import subprocess
 import sys
 import time
@@ -27,20 +26,22 @@ def seconds(program: str, data: Path, guest: Path, count: int, round: int) -> fl
         return time.monotonic() - start
 
 
-def main(program: str, earlier: str, template: str) -> None:
+def main(program: str, earlier: str) -> None:
     with TemporaryDirectory() as folder:
         script = Path(folder, "length.py")
         script.write_text(SCRIPT)
         sides = [(program, Path(folder, "new")), (earlier, Path(folder, "earlier"))]
-        for _, data in sides:
-            shutil.copytree(template, data, ignore=shutil.ignore_patterns("snapshots"))
+        # Each release has its own version of the runtime.
+        for node, data in sides:
+            subprocess.run([node, f"--data-dir={data}", "module", "get", "python-data"], check=True)
+        snapshots = Path(folder, "new/cache/snapshots")
+        installed = set(snapshots.iterdir())
         for guest, count in (MODULE, 1000), (script, 200):
             # The first round compiles the guest.
             _, *rounds = ([seconds(*side, guest, count, round) for side in sides] for round in range(ROUNDS + 1))
             new, old = map(median, zip(*rounds, strict=True))
             print(f"{guest.name}, {count} files: {new:.2f} s, earlier {old:.2f} s, ratio {new / old:.2f}", flush=True)
-        snapshots = list(Path(folder, "new/cache/snapshots").iterdir())
-        print(f"snapshots for {count * (ROUNDS + 1)} names: {len(snapshots)}")
+        print(f"new snapshots for {count * (ROUNDS + 1)} names: {len(set(snapshots.iterdir()) - installed)}")
 
 
 if __name__ == "__main__":
